@@ -137,12 +137,12 @@ func (h *Hub) read(ctx context.Context, source *sql.Object, after ids.Tick, to S
 }
 
 // Newest returns the newest tick at which a view, table or stream can be read. It waits until that is at least minTick.
-func (h *Hub) Newest(ctx context.Context, o *sql.Object, minTick ids.Tick) (*reading.Layout, error) {
+func (h *Hub) Newest(ctx context.Context, o *sql.Object, minTick ids.Tick) (*reading.Snapshot, error) {
 	return h.newestOfAll(ctx, []*sql.Object{o}, minTick)
 }
 
 // newestOfAll is Newest for several relations.
-func (h *Hub) newestOfAll(ctx context.Context, all []*sql.Object, minTick ids.Tick) (*reading.Layout, error) {
+func (h *Hub) newestOfAll(ctx context.Context, all []*sql.Object, minTick ids.Tick) (*reading.Snapshot, error) {
 	ctx, cancel := retry.WithinDeadline(ctx, h.cfg.StatementTimeout)
 	defer cancel()
 	inputs := make([]reading.Input, len(all))

@@ -35,8 +35,8 @@ func (pr *Partitions) takesAny(s *plan.Stage) bool {
 }
 
 // anyRowsOf returns what a query takes, with its plan for that; nil: it is another query.
-func (gw *Gateway) anyRowsOf(p *plan.Plan, l *Layout) (*anyRows, *plan.Plan) {
-	if len(p.Stages) != 2 || l.Measure != nil || l.overlaid() || !gw.local.takesAny(&p.Stages[0]) {
+func (gw *Gateway) anyRowsOf(p *plan.Plan, snap *Snapshot) (*anyRows, *plan.Plan) {
+	if len(p.Stages) != 2 || snap.Measure != nil || snap.overlaid() || !gw.local.takesAny(&p.Stages[0]) {
 		return nil, nil
 	}
 	at := slices.IndexFunc(p.Stages[1].Ops, func(op plan.Op) bool { return op.Sort != nil })
@@ -52,13 +52,13 @@ func (gw *Gateway) anyRowsOf(p *plan.Plan, l *Layout) (*anyRows, *plan.Plan) {
 }
 
 // gather asks the partitions one after the other until there are enough rows.
-func (a *anyRows) gather(ctx context.Context, gw *Gateway, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
+func (a *anyRows) gather(ctx context.Context, gw *Gateway, p *plan.Plan, snap *Snapshot, take func(stage int, d *record.Delta) error) error {
 	type place struct {
 		node ids.NodeID
 		part ids.PartitionID
 	}
 	var places []place
-	for node, parts := range l.nodes {
+	for node, parts := range snap.nodes {
 		for _, part := range parts {
 			places = append(places, place{node, part})
 		}
@@ -66,7 +66,7 @@ func (a *anyRows) gather(ctx context.Context, gw *Gateway, p *plan.Plan, l *Layo
 	slices.SortFunc(places, func(a, b place) int { return cmp.Compare(a.part, b.part) })
 	// The first one has enough as a rule: asking all at once would read from each what one gives.
 	for _, at := range places {
-		there := *l
+		there := *snap
 		there.nodes = map[ids.NodeID][]ids.PartitionID{at.node: {at.part}}
 		err := gw.gather(ctx, p, &there, func(stage int, d *record.Delta) error {
 			if page := a.cut(d); page.N > 0 {

@@ -29,8 +29,8 @@ func RowChanged(err error) bool { return fault.HasReason(err, "CHANGED_SINCE") }
 // returns a row that includes all writes up to mustSee, or fails with ErrRowChanged. mustSee is at least 1.
 //
 // tick is that of an open transaction, which can only read tables this way. If it is 0, the snapshot has a recent tick.
-func (gw *Gateway) ConfirmedSnapshot(ctx context.Context, o *sql.Object, tick, mustSee ids.Tick) *Layout {
-	var shared *Layout
+func (gw *Gateway) ConfirmedSnapshot(ctx context.Context, o *sql.Object, tick, mustSee ids.Tick) *Snapshot {
+	var shared *Snapshot
 	switch {
 	case tick != 0:
 		shared = gw.SnapshotAt(ctx, o, tick)
@@ -42,14 +42,14 @@ func (gw *Gateway) ConfirmedSnapshot(ctx context.Context, o *sql.Object, tick, m
 	if shared == nil {
 		return nil
 	}
-	l := *shared
-	l.MustSee = mustSee
-	return &l
+	snap := *shared
+	snap.MustSee = mustSee
+	return &snap
 }
 
 // SnapshotAt returns a snapshot for reading rows of a table by key, at a tick that all partitions have reached or soon will. It asks no other node, so
 // only the read discovers a partition that has moved. It returns nil if this node may be cut off, or the table did not have these rows at that tick.
-func (gw *Gateway) SnapshotAt(ctx context.Context, table *sql.Object, tick ids.Tick) *Layout {
+func (gw *Gateway) SnapshotAt(ctx context.Context, table *sql.Object, tick ids.Tick) *Snapshot {
 	c := gw.catalog()
 	def := c.Views[ids.StreamID(table.ID)]
 	if def == nil || def.ReplacedBy != 0 || table.Kind != syntax.ObjectTable || tick < ids.Tick(def.CreatedTick) || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
@@ -58,14 +58,14 @@ func (gw *Gateway) SnapshotAt(ctx context.Context, table *sql.Object, tick ids.T
 	if first, err := gw.applied.SwapTick(ctx, table.ID); err != nil || tick < first {
 		return nil
 	}
-	l := &Layout{Tick: tick, nodes: map[ids.NodeID][]ids.PartitionID{}, unasked: true, maxStaleness: gw.cfg.MaxStaleness}
+	snap := &Snapshot{Tick: tick, nodes: map[ids.NodeID][]ids.PartitionID{}, unasked: true, maxStaleness: gw.cfg.MaxStaleness}
 	for _, p := range c.State.Partitions {
 		if p.Primary == "" {
 			return nil
 		}
-		l.nodes[ids.NodeID(p.Primary)] = append(l.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
+		snap.nodes[ids.NodeID(p.Primary)] = append(snap.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
 	}
-	return l
+	return snap
 }
 
 // KeyedRelation returns the relation of which a plan reads nothing but one row by its whole key, if ConfirmedSnapshot can serve that read. Otherwise
@@ -138,12 +138,12 @@ func (pr *Partitions) rowUnchanged(c *catalogcache.Snapshot, req rowRequest) boo
 }
 
 // stageUnchanged is rowUnchanged for the general path, in which a stage scans some partitions.
-func (pr *Partitions) stageUnchanged(s *plan.Stage, parts []ids.PartitionID, l *Layout) bool {
+func (pr *Partitions) stageUnchanged(s *plan.Stage, parts []ids.PartitionID, snap *Snapshot) bool {
 	leaf := LeafOf(s)
 	if leaf < 0 || len(parts) != 1 {
 		return false
 	}
 	c, scan := pr.catalog(), s.Ops[leaf].Scan
 	o := c.Objects[ids.StreamID(scan.Object)]
-	return o != nil && readsOneRow(scan, o) && pr.rowUnchanged(c, rowRequest{relation: o, key: scan.KeyPrefix, partition: parts[0], tick: l.Tick, mustSee: l.MustSee})
+	return o != nil && readsOneRow(scan, o) && pr.rowUnchanged(c, rowRequest{relation: o, key: scan.KeyPrefix, partition: parts[0], tick: snap.Tick, mustSee: snap.MustSee})
 }

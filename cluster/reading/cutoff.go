@@ -15,28 +15,28 @@ import (
 //
 // Errors: Unavailable, when there is none (reason NOT_HELD), or it lies below minTick or further back than maxStaleness
 // (reason TOO_STALE).
-func (gw *Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness time.Duration) (*Layout, error) {
-	l := &Layout{Alone: true, nodes: map[ids.NodeID][]ids.PartitionID{}}
+func (gw *Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness time.Duration) (*Snapshot, error) {
+	snap := &Snapshot{Alone: true, nodes: map[ids.NodeID][]ids.PartitionID{}}
 	for i, in := range inputs {
 		tick, err := gw.views.LocalTick(ids.StreamID(in.Object), in.View)
 		if err != nil {
 			return nil, err
 		}
-		if i == 0 || tick < l.Tick {
-			l.Tick = tick
+		if i == 0 || tick < snap.Tick {
+			snap.Tick = tick
 		}
 	}
-	l.Tick -= l.Tick % progress.TickStep
-	if age := gw.applied.TickAge(l.Tick); age > maxStaleness {
+	snap.Tick -= snap.Tick % progress.TickStep
+	if age := gw.applied.TickAge(snap.Tick); age > maxStaleness {
 		return nil, fault.New(fault.Unavailable, "the newest tick that this node can read locally, %d, is %v old",
-			l.Tick, age.Round(100*time.Millisecond)).WithReason(catalogcache.ReasonTooStale)
+			snap.Tick, age.Round(100*time.Millisecond)).WithReason(catalogcache.ReasonTooStale)
 	}
-	if l.Tick < minTick {
+	if snap.Tick < minTick {
 		return nil, fault.New(fault.Unavailable, "the newest tick that this node can read locally is %d, but the statement requires %d",
-			l.Tick, minTick).WithReason(catalogcache.ReasonTooStale)
+			snap.Tick, minTick).WithReason(catalogcache.ReasonTooStale)
 	}
 	for _, p := range gw.catalog().State.Partitions {
-		l.nodes[gw.self] = append(l.nodes[gw.self], ids.PartitionID(p.Id))
+		snap.nodes[gw.self] = append(snap.nodes[gw.self], ids.PartitionID(p.Id))
 	}
-	return l, nil
+	return snap, nil
 }

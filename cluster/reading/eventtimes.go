@@ -18,12 +18,12 @@ import (
 
 // EventTimes returns the highest event time that each partition of a stream had at a tick. Partitions without one are omitted.
 func (gw *Gateway) EventTimes(ctx context.Context, stream *millracev1.Stream, tick ids.Tick) (map[uint32]int64, error) {
-	l, err := gw.tryReadable(ctx, []Input{{Object: stream.Id, Name: stream.Name}}, tick)
+	snap, err := gw.tryReadable(ctx, []Input{{Object: stream.Id, Name: stream.Name}}, tick)
 	if err != nil {
 		return nil, err
 	}
 	highest := map[uint32]int64{}
-	err = askEach(ctx, l.nodes, func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.EventTimesResponse, error) {
+	err = askEach(ctx, snap.nodes, func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.EventTimesResponse, error) {
 		req := &internalv1.EventTimesRequest{Stream: stream.Id, Partitions: parts, Tick: uint64(tick)}
 		if node == gw.self {
 			return gw.local.EventTimes(ctx, req)

@@ -50,8 +50,8 @@ func InputsOf(p *plan.Plan) []Input {
 	return out
 }
 
-// Layout is the tick at which a statement reads, with the node that it asks for each partition.
-type Layout struct {
+// Snapshot is the tick at which a statement reads, with the node that it asks for each partition.
+type Snapshot struct {
 	Tick     ids.Tick
 	Alone    bool     // this node reads everything itself, as the others don't answer
 	unclosed ids.Tick // a read at it sees what the inputs' nodes have acknowledged, but for the last moment; 0: any does
@@ -61,7 +61,7 @@ type Layout struct {
 
 	Measure *Measured     // nil: nobody asked
 	Late    *atomic.Int64 // receives the number of rows that a query drops as late; may be nil
-	Scans   *ScanCache    // shared by the queries at this layout; may be nil
+	Scans   *ScanCache    // shared by the queries at this snapshot; may be nil
 	InOrder bool          // the partitions are read one after another, so that a repeated scan returns its rows in the same order
 
 	Placement string // for a read within a zone, describes where the partitions are read
@@ -116,14 +116,14 @@ func (gw *Gateway) catalog() *catalogcache.Snapshot { return gw.applied.Current.
 
 // Reached returns the newest tick at which the primaries can read an input now. Unlike Readable, it does not retry.
 func (gw *Gateway) Reached(ctx context.Context, in Input) (ids.Tick, error) {
-	l, err := gw.tryReadable(ctx, []Input{in}, 0)
+	snap, err := gw.tryReadable(ctx, []Input{in}, 0)
 	if err != nil {
 		return 0, err
 	}
-	return l.Tick, nil
+	return snap.Tick, nil
 }
 
-func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.Tick) (*Layout, error) {
+func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.Tick) (*Snapshot, error) {
 	c := gw.catalog()
 	for _, in := range inputs {
 		if id := ids.StreamID(in.Object); id != 0 && c.Streams[id] == nil && c.Views[id] == nil {
@@ -142,49 +142,49 @@ func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.
 	}
 	// The tick may also be used for other inputs, later in a transaction, so it must never be a sub-tick; see views.TickStep.
 	minTick = progress.WholeTick(minTick)
-	l := &Layout{nodes: map[ids.NodeID][]ids.PartitionID{}}
+	snap := &Snapshot{nodes: map[ids.NodeID][]ids.PartitionID{}}
 	for _, p := range c.State.Partitions {
 		if p.Primary == "" {
 			return nil, fault.New(fault.Unavailable, "partition %d currently has no primary", p.Id)
 		}
-		l.nodes[ids.NodeID(p.Primary)] = append(l.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
+		snap.nodes[ids.NodeID(p.Primary)] = append(snap.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
 	}
 	var mu sync.Mutex
-	err := l.eachInput(ctx, inputs, func(ctx context.Context, node ids.NodeID, in Input) error {
+	err := snap.eachInput(ctx, inputs, func(ctx context.Context, node ids.NodeID, in Input) error {
 		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(minTick), Oldest: in.View && in.AsOf > 0})
 		if err != nil {
 			return err
 		}
-		if !samePartitions(resp.Partitions, l.nodes[node]) || int(resp.PartitionCount) > c.Partitions() {
+		if !samePartitions(resp.Partitions, snap.nodes[node]) || int(resp.PartitionCount) > c.Partitions() {
 			return fault.New(fault.NotPrimary, "partitions have moved")
 		}
 		if in.AsOf > 0 && in.View && uint64(in.AsOf) < resp.OldestTick {
 			return NotRetained(in, ids.Tick(resp.OldestTick))
 		}
 		mu.Lock()
-		if resp.Tick != 0 && (l.Tick == 0 || ids.Tick(resp.Tick) < l.Tick) { // 0: the view has no partition there
-			l.Tick = ids.Tick(resp.Tick)
+		if resp.Tick != 0 && (snap.Tick == 0 || ids.Tick(resp.Tick) < snap.Tick) { // 0: the view has no partition there
+			snap.Tick = ids.Tick(resp.Tick)
 		}
-		l.unclosed = max(l.unclosed, ids.Tick(resp.UnclosedTick))
+		snap.unclosed = max(snap.unclosed, ids.Tick(resp.UnclosedTick))
 		mu.Unlock()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	l.Tick -= l.Tick % progress.TickStep
-	return l, nil
+	snap.Tick -= snap.Tick % progress.TickStep
+	return snap, nil
 }
 
 // eachInput calls f concurrently for each node and input, and returns the first error.
-func (l *Layout) eachInput(ctx context.Context, inputs []Input, f func(context.Context, ids.NodeID, Input) error) error {
-	if len(l.nodes) == 1 && len(inputs) == 1 { // a goroutine would cost as much as a lookup by key
-		for node := range l.nodes {
+func (snap *Snapshot) eachInput(ctx context.Context, inputs []Input, f func(context.Context, ids.NodeID, Input) error) error {
+	if len(snap.nodes) == 1 && len(inputs) == 1 { // a goroutine would cost as much as a lookup by key
+		for node := range snap.nodes {
 			return f(ctx, node, inputs[0])
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	for node := range l.nodes {
+	for node := range snap.nodes {
 		for _, in := range inputs {
 			g.Go(func() error { return f(ctx, node, in) })
 		}
@@ -228,43 +228,43 @@ func samePartitions(got []uint32, want []ids.PartitionID) bool {
 	return true
 }
 
-// Query runs an ad-hoc plan at the layout's tick. emit gets the result in parts, in order, and must not keep them. When
+// Query runs an ad-hoc plan at the snapshot's tick. emit gets the result in parts, in order, and must not keep them. When
 // partitions move, or a node is lost, before rows have gone out, it begins anew at the same tick.
-func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) error {
-	if l.Reads != nil {
-		if err := l.Reads.Note(gw.catalog(), p, l.Own); err != nil {
+func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, snap *Snapshot, emit func(*record.Delta) error) error {
+	if snap.Reads != nil {
+		if err := snap.Reads.Note(gw.catalog(), p, snap.Own); err != nil {
 			return err
 		}
 	}
-	done, err := gw.queryLookup(ctx, p, l, emit)
+	done, err := gw.queryLookup(ctx, p, snap, emit)
 	if done {
 		return err
 	}
 	out := &firstRows{schema: p.Output, emit: emit}
 	out.inOrder(p)
 	maySpread := !resource.InBackground(ctx) // the workers do not report their CPU time
-	once := func(ctx context.Context) error { return gw.queryOnce(ctx, p, l, &maySpread, out.take) }
+	once := func(ctx context.Context) error { return gw.queryOnce(ctx, p, snap, &maySpread, out.take) }
 	local := len(InputsOf(p)) == 0 // no other node takes part, however long it runs
 	if local {
 		err = once(ctx)
 	} else if err == nil {
-		err = gw.firstTry(ctx, l, once)
+		err = gw.firstTry(ctx, snap, once)
 	}
-	if Elsewhere(err) && !local && !l.Alone && l.Measure == nil && !errors.As(err, new(searched)) {
+	if Elsewhere(err) && !local && !snap.Alone && snap.Measure == nil && !errors.As(err, new(searched)) {
 		wait, cancel := retry.WithinDeadline(ctx, gw.cfg.StatementTimeout)
 		defer cancel()
 		for Elsewhere(err) && out.drop() && retry.Pause(wait, retry.Soon) == nil {
-			now, lerr := gw.Readable(wait, InputsOf(p), l.Tick, 0, l.maxStaleness)
+			now, lerr := gw.Readable(wait, InputsOf(p), snap.Tick, 0, snap.maxStaleness)
 			if lerr != nil {
 				return lerr
 			}
 			switch {
-			case now.Alone && l.MustSee != 0: // this node can't tell what others have changed since
+			case now.Alone && snap.MustSee != 0: // this node can't tell what others have changed since
 				return ErrRowChanged
-			case now.Alone && !l.unasked:
+			case now.Alone && !snap.unasked:
 				return err
 			}
-			l.nodes, l.Alone, l.unasked = now.nodes, now.Alone, false
+			snap.nodes, snap.Alone, snap.unasked = now.nodes, now.Alone, false
 			err = once(ctx)
 		}
 	}
@@ -276,8 +276,8 @@ func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func
 }
 
 // firstTry calls once, for no longer than a statement waits to hear where partitions are, if nobody was asked.
-func (gw *Gateway) firstTry(ctx context.Context, l *Layout, once func(context.Context) error) error {
-	if _, here := l.nodes[gw.self]; !l.unasked || here && len(l.nodes) == 1 {
+func (gw *Gateway) firstTry(ctx context.Context, snap *Snapshot, once func(context.Context) error) error {
+	if _, here := snap.nodes[gw.self]; !snap.unasked || here && len(snap.nodes) == 1 {
 		return once(ctx)
 	}
 	try, cancel := context.WithTimeout(ctx, catalogcache.StaleGrace)
@@ -296,82 +296,82 @@ func Elsewhere(err error) bool {
 }
 
 // queryOnce runs all stages but the last in the partitions, each a scan, all at one tick; the last one here, or spread over all nodes.
-func (gw *Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, maySpread *bool, emit func(*record.Delta) error) error {
+func (gw *Gateway) queryOnce(ctx context.Context, p *plan.Plan, snap *Snapshot, maySpread *bool, emit func(*record.Delta) error) error {
 	last := len(p.Stages) - 1
 	for i := range last {
 		if LeafOf(&p.Stages[i]) < 0 || p.Stages[i].Exchange == nil || !p.Stages[i].Exchange.Gather {
 			return fault.New(fault.Internal, "stage %d of an ad-hoc plan is not a scan", i)
 		}
 	}
-	l.resetLate(p)
-	err := gw.queryHere(ctx, p, l, *maySpread, emit)
+	snap.resetLate(p)
+	err := gw.queryHere(ctx, p, snap, *maySpread, emit)
 	if errors.Is(err, errSpread) {
 		*maySpread = false // if that fails, the next attempt depends on fewer connections
-		l.resetLate(p)
-		err = gw.querySpread(ctx, p, l, emit)
+		snap.resetLate(p)
+		err = gw.querySpread(ctx, p, snap, emit)
 	}
 	return err
 }
 
 // queryHere is queryOnce with all of the last stage on this node. Errors: errSpread, before any row is emitted.
-func (gw *Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpread bool, emit func(*record.Delta) error) error {
+func (gw *Gateway) queryHere(ctx context.Context, p *plan.Plan, snap *Snapshot, maySpread bool, emit func(*record.Delta) error) error {
 	last := len(p.Stages) - 1
-	some, rest := gw.anyRowsOf(p, l)
+	some, rest := gw.anyRowsOf(p, snap)
 	if some != nil {
 		p = rest
 	}
 	memory := gw.queries.Begin(ctx)
 	defer memory.End()
-	g := &gathering{stage: &p.Stages[last], tick: l.Tick, stream: last == 1 && Linear(&p.Stages[last])}
+	g := &gathering{stage: &p.Stages[last], tick: snap.Tick, stream: last == 1 && Linear(&p.Stages[last])}
 	env := operator.Env{AppendOnly: g.stream}
-	if l.System != nil {
-		env.System = l.System.FunctionsIn(ctx)
+	if snap.System != nil {
+		env.System = snap.System.FunctionsIn(ctx)
 	}
 	defer g.close(gw.log)
 	err := g.open(ctx, gw.spill, memory, 1, env, emit)
-	if err == nil && l.System != nil {
-		err = l.System.Feed(g.stage, g.frag)
+	if err == nil && snap.System != nil {
+		err = snap.System.Feed(g.stage, g.frag)
 	}
-	if err == nil && l.System != nil {
-		err = g.takeJobs(ctx, l.System)
+	if err == nil && snap.System != nil {
+		err = g.takeJobs(ctx, snap.System)
 	}
 	if err != nil {
 		return err
 	}
 	take := g.take
 	if maySpread {
-		take = gw.untilLarge(p, l, g)
+		take = gw.untilLarge(p, snap, g)
 	}
-	switch schedule := gw.scheduleJoins(p, l, memory.Limit()); {
+	switch schedule := gw.scheduleJoins(p, snap, memory.Limit()); {
 	case some != nil:
-		err = some.gather(ctx, gw, p, l, g.take)
+		err = some.gather(ctx, gw, p, snap, g.take)
 	case schedule != nil:
 		for op, columns := range schedule.Watched() {
 			g.frag.Watch(op, func(d *record.Delta) { schedule.Observe(op, d.Only(columns)) })
 		}
-		err = inTurn(schedule, l, g.endEarly, func(p *plan.Plan, stages []int) error { return gw.gatherStages(ctx, p, stages, l, take) })
+		err = inTurn(schedule, snap, g.endEarly, func(p *plan.Plan, stages []int) error { return gw.gatherStages(ctx, p, stages, snap, take) })
 	case last > 0:
-		err = gw.gather(ctx, p, l, take)
+		err = gw.gather(ctx, p, snap, take)
 	}
 	if err != nil {
 		return err
 	}
-	if err = g.finish(); l.Measure != nil {
-		l.Measure.add(last, g.frag.OpRows(nil))
-		l.Measure.Spilled = g.spilled.size
+	if err = g.finish(); snap.Measure != nil {
+		snap.Measure.add(last, g.frag.OpRows(nil))
+		snap.Measure.Spilled = g.spilled.size
 	}
-	l.countLate(g.frag.Counts().Late)
+	snap.countLate(g.frag.Counts().Late)
 	return err
 }
 
 // gather runs all stages but the last in all partitions; take is called by one goroutine at a time.
-func (gw *Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
-	return gw.gatherStages(ctx, p, nil, l, take)
+func (gw *Gateway) gather(ctx context.Context, p *plan.Plan, snap *Snapshot, take func(stage int, d *record.Delta) error) error {
+	return gw.gatherStages(ctx, p, nil, snap, take)
 }
 
 // gatherStages is gather for some stages, unless those are nil.
-func (gw *Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, l *Layout, take func(stage int, d *record.Delta) error) error {
-	left, err := gw.leftOut(p, l)
+func (gw *Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, snap *Snapshot, take func(stage int, d *record.Delta) error) error {
+	left, err := gw.leftOut(p, snap)
 	if err != nil {
 		return err
 	}
@@ -398,29 +398,29 @@ func (gw *Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int,
 			defer mu.Unlock()
 			return take(stage, d)
 		}
-		nodes := l.nodesOf(gw.catalog(), &p.Stages[stage])
+		nodes := snap.nodesOf(gw.catalog(), &p.Stages[stage])
 		start := func(f func() error) { g.Go(gw.guarded(f)) }
-		if l.InOrder || len(p.Stages) == 2 && onePartition(nodes) { // a row is looked for, which costs less than a goroutine whose stack has to grow
+		if snap.InOrder || len(p.Stages) == 2 && onePartition(nodes) { // a row is looked for, which costs less than a goroutine whose stack has to grow
 			start = func(f func() error) {
 				if failed == nil {
 					failed = f()
 				}
 			}
 		}
-		if l.overlaid() {
-			start(func() error { return gw.scanOwn(ctx, p, stage, l, locked) })
+		if snap.overlaid() {
+			start(func() error { return gw.scanOwn(ctx, p, stage, snap, locked) })
 		}
 		scan := &stageScan{stage: stage, schema: schema, encode: encode, left: left[stage], take: locked}
-		for node, parts := range l.scanOrder(nodes) {
+		for node, parts := range snap.scanOrder(nodes) {
 			start(func() error {
-				return gw.whereverTheyAre(ctx, p, l, node, parts, func(node ids.NodeID, parts []ids.PartitionID, l *Layout) error {
+				return gw.whereverTheyAre(ctx, p, snap, node, parts, func(node ids.NodeID, parts []ids.PartitionID, snap *Snapshot) error {
 					if node == gw.self {
-						if l.MustSee != 0 && !gw.local.stageUnchanged(&p.Stages[stage], parts, l) {
+						if snap.MustSee != 0 && !gw.local.stageUnchanged(&p.Stages[stage], parts, snap) {
 							return ErrRowChanged
 						}
-						return gw.local.scan(ctx, p, stage, parts, l, locked)
+						return gw.local.scan(ctx, p, stage, parts, snap, locked)
 					}
-					return gw.scanThere(ctx, node, parts, l, scan)
+					return gw.scanThere(ctx, node, parts, snap, scan)
 				})
 			})
 		}
@@ -467,28 +467,28 @@ func statementOf(ctx context.Context) (role, statement uint64) {
 	return 0, 0
 }
 
-// scanThere has another node scan partitions. Those that aren't there any more are noted in l.moved: all of them, where nothing comes from that node.
-func (gw *Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.PartitionID, l *Layout, s *stageScan) error {
+// scanThere has another node scan partitions. Those that aren't there any more are noted in snap.moved: all of them, where nothing comes from that node.
+func (gw *Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.PartitionID, snap *Snapshot, s *stageScan) error {
 	encoded, err := s.encode()
 	if err != nil {
 		return err
 	}
-	began := l.work != 0 // the node may have sent rows to others
+	began := snap.work != 0 // the node may have sent rows to others
 	role, statement := statementOf(ctx)
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
-		Plan: encoded, Partitions: PartitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
-		AsNow: uint64(l.MustSee), Followers: l.followers, Role: role, Statement: statement, Work: l.work, Background: resource.InBackground(ctx),
-	}, l, s.schema, func(d *record.Delta) error {
+		Plan: encoded, Partitions: PartitionNumbers(parts), Tick: uint64(snap.Tick), Stage: uint32(s.stage), Analyze: snap.Measure != nil, Superseded: s.left, TellMoved: snap.moved != nil,
+		AsNow: uint64(snap.MustSee), Followers: snap.followers, Role: role, Statement: statement, Work: snap.work, Background: resource.InBackground(ctx),
+	}, snap, s.schema, func(d *record.Delta) error {
 		began = true
 		return s.take(d)
 	})
-	if !began && l.moved.take(err, parts...) {
+	if !began && snap.moved.take(err, parts...) {
 		return nil
 	}
 	return err
 }
 
-func (gw *Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internalv1.ScanRequest, l *Layout, schema record.Schema, take func(*record.Delta) error) error {
+func (gw *Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internalv1.ScanRequest, snap *Snapshot, schema record.Schema, take func(*record.Delta) error) error {
 	client, err := gw.QueryClient(node)
 	if err != nil {
 		return err
@@ -511,16 +511,16 @@ func (gw *Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internal
 		if err != nil {
 			return nil
 		}
-		if l.Measure != nil && len(resp.OpRows) > 0 {
-			l.Measure.add(int(req.Stage), resp.OpRows)
-			l.Measure.addScan(int(req.Stage), resp.Counts)
+		if snap.Measure != nil && len(resp.OpRows) > 0 {
+			snap.Measure.add(int(req.Stage), resp.OpRows)
+			snap.Measure.addScan(int(req.Stage), resp.Counts)
 		}
-		l.countLate(resp.Late)
+		snap.countLate(resp.Late)
 		if req.Background {
 			resource.From(ctx).AddRemoteCPU(time.Duration(resp.CpuNs))
 		}
 		for _, p := range resp.Moved {
-			l.moved.take(fault.New(fault.NotPrimary, "partition %d has moved; retry", p), ids.PartitionID(p))
+			snap.moved.take(fault.New(fault.NotPrimary, "partition %d has moved; retry", p), ids.PartitionID(p))
 		}
 		if len(resp.Delta) == 0 {
 			continue

@@ -80,9 +80,9 @@ func gatewayTo(p queryPeers) *Gateway {
 func TestSeesAcknowledged(t *testing.T) {
 	for stuck, want := range map[bool]ids.Tick{false: openTick, true: closedTick} {
 		peer := &behindPeer{stuck: stuck}
-		l, err := gatewayTo(peer).Readable(t.Context(), []Input{{}}, 0, 0, time.Minute)
-		if err != nil || l.Tick != want {
-			t.Errorf("stuck %v: %+v, %v after %d calls, want tick %d", stuck, l, err, peer.calls, want)
+		snap, err := gatewayTo(peer).Readable(t.Context(), []Input{{}}, 0, 0, time.Minute)
+		if err != nil || snap.Tick != want {
+			t.Errorf("stuck %v: %+v, %v after %d calls, want tick %d", stuck, snap, err, peer.calls, want)
 		}
 	}
 }
@@ -90,13 +90,13 @@ func TestSeesAcknowledged(t *testing.T) {
 // TestLateTry: a node that ends a try at its deadline is asked again, though the try's context may not have ended yet.
 func TestLateTry(t *testing.T) {
 	peer := &latePeer{}
-	l, err := gatewayTo(peer).Readable(t.Context(), []Input{{}}, 0, 0, time.Minute)
-	if err != nil || l.Tick != closedTick || peer.calls != 2 {
-		t.Errorf("%+v, %v after %d calls", l, err, peer.calls)
+	snap, err := gatewayTo(peer).Readable(t.Context(), []Input{{}}, 0, 0, time.Minute)
+	if err != nil || snap.Tick != closedTick || peer.calls != 2 {
+		t.Errorf("%+v, %v after %d calls", snap, err, peer.calls)
 	}
 }
 
-// The layout of a statement by key gives the other nodes a second to answer. That must not limit a plan that asks none, such as the SELECT of an INSERT.
+// The snapshot of a statement by key gives the other nodes a second to answer. That must not limit a plan that asks none, such as the SELECT of an INSERT.
 func TestSlowPlanWithoutInputs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rows = 500_000 // several parts of the result
@@ -112,9 +112,9 @@ func TestSlowPlanWithoutInputs(t *testing.T) {
 		gw := gatewayTo(&behindPeer{})
 		gw.cfg.StatementTimeout = time.Minute
 		gw.queries = &Memory{Each: 4 << 20, Governor: resource.NewGovernor(resource.Config{QueryBytes: 1 << 30})}
-		l := &Layout{Tick: 7, nodes: map[ids.NodeID][]ids.PartitionID{"b": {0}}, unasked: true}
+		snap := &Snapshot{Tick: 7, nodes: map[ids.NodeID][]ids.PartitionID{"b": {0}}, unasked: true}
 		got := 0
-		err := gw.Query(t.Context(), p, l, func(d *record.Delta) error {
+		err := gw.Query(t.Context(), p, snap, func(d *record.Delta) error {
 			if got == 0 {
 				time.Sleep(2 * catalogcache.StaleGrace)
 			}

@@ -26,8 +26,8 @@ func (gw *Gateway) EstimateRows(object ids.StreamID) int64 {
 }
 
 // scheduleJoins returns the schedule by which a plan's scans filter each other, or nil if they are to run at once.
-func (gw *Gateway) scheduleJoins(p *plan.Plan, l *Layout, memoryLimit int64) *joinfilter.Schedule {
-	if l.InOrder {
+func (gw *Gateway) scheduleJoins(p *plan.Plan, snap *Snapshot, memoryLimit int64) *joinfilter.Schedule {
+	if snap.InOrder {
 		return nil
 	}
 	return joinfilter.New(p, gw.scannedRows, gw.cfg.JoinFilterRows, joinKeyBytes(memoryLimit))
@@ -42,7 +42,7 @@ func (gw *Gateway) scannedRows(scan *plan.Scan) int64 {
 }
 
 // inTurn calls scan for the stages of a schedule, and end for the operators that have received all their rows.
-func inTurn(s *joinfilter.Schedule, l *Layout, end func(ops []int) error, scan func(p *plan.Plan, stages []int) error) error {
+func inTurn(s *joinfilter.Schedule, snap *Snapshot, end func(ops []int) error, scan func(p *plan.Plan, stages []int) error) error {
 	for {
 		if err := end(s.Complete()); err != nil {
 			return err
@@ -51,8 +51,8 @@ func inTurn(s *joinfilter.Schedule, l *Layout, end func(ops []int) error, scan f
 		if len(stages) == 0 {
 			return nil
 		}
-		if l.Measure != nil {
-			l.Measure.noteFilters(filtered)
+		if snap.Measure != nil {
+			snap.Measure.noteFilters(filtered)
 		}
 		if err := scan(filtered, stages); err != nil {
 			return err

@@ -51,8 +51,8 @@ func RecordKeys(rows *record.Delta, key []int) [][]byte {
 	return keys
 }
 
-// ReadKeys looks up rows at l's tick.
-func (gw *Gateway) ReadKeys(ctx context.Context, l *Layout, q KeyLookup) (*KeyedRows, error) {
+// ReadKeys looks up rows at the snapshot's tick.
+func (gw *Gateway) ReadKeys(ctx context.Context, snap *Snapshot, q KeyLookup) (*KeyedRows, error) {
 	found := &KeyedRows{At: map[string]int{}}
 	if q.Rows.N == 0 {
 		return found, nil
@@ -71,7 +71,7 @@ func (gw *Gateway) ReadKeys(ctx context.Context, l *Layout, q KeyLookup) (*Keyed
 		to := min(from+MaxKeysPerRead, q.Rows.N)
 		p := q.plan(gw.catalog().ViewWidth(q.Table.ID), from, to, schema, at) // the log may be wider than the rows
 		var wanted map[string]bool                                            // built on demand, because an INSERT usually finds no row
-		err := gw.Query(ctx, p, l, func(d *record.Delta) error {
+		err := gw.Query(ctx, p, snap, func(d *record.Delta) error {
 			if wanted == nil {
 				wanted = make(map[string]bool, to-from)
 				for _, k := range q.Records[from:to] {

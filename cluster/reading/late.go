@@ -18,30 +18,30 @@ func DropsLate(p *plan.Plan) bool {
 }
 
 // Warnings returns what the reader of a finished query must know about its result: dropped late rows, and the warnings of promql().
-func (l *Layout) Warnings() (all []string) {
-	if l.Late != nil && l.Late.Load() > 0 {
-		rows := fmt.Sprintf("%d late rows", l.Late.Load())
-		if l.Late.Load() == 1 {
+func (snap *Snapshot) Warnings() (all []string) {
+	if snap.Late != nil && snap.Late.Load() > 0 {
+		rows := fmt.Sprintf("%d late rows", snap.Late.Load())
+		if snap.Late.Load() == 1 {
 			rows = "1 late row"
 		}
 		all = append(all, "the query dropped "+rows+" that arrived behind the stream's watermark, as a materialized view would; "+
 			"to include late rows, group by date_bin, or read the stream through a subquery that adds INTERVAL '0' to its event time")
 	}
-	if l.System != nil {
-		all = append(all, l.System.Warnings()...)
+	if snap.System != nil {
+		all = append(all, snap.System.Warnings()...)
 	}
 	return all
 }
 
 // resetLate begins an attempt at a query. The other queries of a statement, such as the checks of its constraints, keep the count.
-func (l *Layout) resetLate(p *plan.Plan) {
-	if l.Late != nil && DropsLate(p) {
-		l.Late.Store(0)
+func (snap *Snapshot) resetLate(p *plan.Plan) {
+	if snap.Late != nil && DropsLate(p) {
+		snap.Late.Store(0)
 	}
 }
 
-func (l *Layout) countLate(rows int64) {
-	if l.Late != nil && rows > 0 {
-		l.Late.Add(rows)
+func (snap *Snapshot) countLate(rows int64) {
+	if snap.Late != nil && rows > 0 {
+		snap.Late.Add(rows)
 	}
 }

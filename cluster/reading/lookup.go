@@ -22,29 +22,29 @@ var errNoLookup = errors.New("the row cannot be looked up")
 
 // RunLookup returns the result of a lookup for a key and the values of its parameters, or nil if it has no row. The result is valid until Release.
 // After an error, Query must run the plan, and retries or reports whatever has failed.
-func (gw *Gateway) RunLookup(ctx context.Context, r *Lookup, key, values []record.Value, l *Layout) (*record.Delta, error) {
+func (gw *Gateway) RunLookup(ctx context.Context, r *Lookup, key, values []record.Value, snap *Snapshot) (*record.Delta, error) {
 	c := gw.catalog()
 	// Only Query records the reads of a serializable transaction.
-	if r.scan.KeyPrefix = key; c.Objects[ids.StreamID(r.relation.ID)] != r.relation || l.Reads != nil || !l.allowsLookup(&r.scan) {
+	if r.scan.KeyPrefix = key; c.Objects[ids.StreamID(r.relation.ID)] != r.relation || snap.Reads != nil || !snap.allowsLookup(&r.scan) {
 		return nil, errNoLookup
 	}
-	if found, err := gw.fetchRow(ctx, c, r, l); !found {
+	if found, err := gw.fetchRow(ctx, c, r, snap); !found {
 		return nil, err
 	}
 	return r.evaluate(values)
 }
 
 // queryLookup runs p if it is a lookup. If done is false, nothing has been emitted, and err is nil unless a node did not respond in time.
-func (gw *Gateway) queryLookup(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
-	if !isLookup(p) || !l.allowsLookup(p.Stages[0].Ops[0].Scan) {
+func (gw *Gateway) queryLookup(ctx context.Context, p *plan.Plan, snap *Snapshot, emit func(*record.Delta) error) (done bool, err error) {
+	if !isLookup(p) || !snap.allowsLookup(p.Stages[0].Ops[0].Scan) {
 		return false, nil
 	}
 	c := gw.catalog()
-	r := compileLookup(c, p, l.Tick, nil)
+	r := compileLookup(c, p, snap.Tick, nil)
 	if r == nil {
 		return false, nil
 	}
-	switch found, err := gw.fetchRow(ctx, c, r, l); {
+	switch found, err := gw.fetchRow(ctx, c, r, snap); {
 	case errors.Is(err, errNoLookup):
 		return false, nil
 	case !found:
@@ -58,8 +58,8 @@ func (gw *Gateway) queryLookup(ctx context.Context, p *plan.Plan, l *Layout, emi
 }
 
 // allowsLookup reports whether a scan needs nothing but the stored row from its primary.
-func (l *Layout) allowsLookup(scan *plan.Scan) bool {
-	return !l.Alone && !l.followers && l.Measure == nil && l.System == nil && !(l.overlaid() && l.Own.Reader(scan) != nil)
+func (snap *Snapshot) allowsLookup(scan *plan.Scan) bool {
+	return !snap.Alone && !snap.followers && snap.Measure == nil && snap.System == nil && !(snap.overlaid() && snap.Own.Reader(scan) != nil)
 }
 
 // rowRequest names a row and the snapshot at which it is read.
@@ -67,26 +67,26 @@ type rowRequest struct {
 	relation      *sql.Object
 	key           []record.Value
 	partition     ids.PartitionID
-	tick, mustSee ids.Tick // as in Layout
+	tick, mustSee ids.Tick // as in Snapshot
 	wait          bool     // for the tick or a lock; otherwise such a read fails
 }
 
 // fetchRow reads the row with r's key into r.scanned.
 //
 // Errors: ErrRowChanged; errNoLookup; Unavailable if a node did not respond in time.
-func (gw *Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, r *Lookup, l *Layout) (found bool, err error) {
+func (gw *Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, r *Lookup, snap *Snapshot) (found bool, err error) {
 	p, placed := partitionOfKey(c, r.relation, r.scan.KeyPrefix)
-	node := l.nodeOf(p)
+	node := snap.nodeOf(p)
 	if !placed || node == "" || ctx.Err() != nil {
 		return false, errNoLookup
 	}
-	req := rowRequest{relation: r.relation, key: r.scan.KeyPrefix, partition: p, tick: l.Tick, mustSee: l.MustSee}
+	req := rowRequest{relation: r.relation, key: r.scan.KeyPrefix, partition: p, tick: snap.Tick, mustSee: snap.MustSee}
 	// Most rows can be read at once. Such a read needs no timer, and can share a message with others.
 	if found, err = gw.fetchFrom(ctx, c, node, r, req); !errors.Is(err, errNoLookup) {
 		return found, err
 	}
 	req.wait = true
-	err = gw.firstTry(ctx, l, func(ctx context.Context) (err error) {
+	err = gw.firstTry(ctx, snap, func(ctx context.Context) (err error) {
 		found, err = gw.fetchFrom(ctx, c, node, r, req)
 		return err
 	})

@@ -36,17 +36,17 @@ type searched struct{ error }
 
 func (s searched) Unwrap() error { return s.error }
 
-// whereverTheyAre has scan read partitions at l's tick: those of a node there, and those that have moved meanwhile where they are by then.
-func (gw *Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, l *Layout, node ids.NodeID, parts []ids.PartitionID, scan func(ids.NodeID, []ids.PartitionID, *Layout) error) error {
-	if l.Alone || l.overlaid() { // what a transaction has changed is left out where it was said to be
-		return scan(node, parts, l)
+// whereverTheyAre has scan read partitions at the snapshot's tick: those of a node there, and those that have moved meanwhile where they are by then.
+func (gw *Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, snap *Snapshot, node ids.NodeID, parts []ids.PartitionID, scan func(ids.NodeID, []ids.PartitionID, *Snapshot) error) error {
+	if snap.Alone || snap.overlaid() { // what a transaction has changed is left out where it was said to be
+		return scan(node, parts, snap)
 	}
 	todo := map[ids.NodeID][]ids.PartitionID{node: parts}
 	var until time.Time
 	for left := len(parts) + 1; ; {
 		moved := &movedPartitions{}
 		for node, parts := range todo {
-			there := *l
+			there := *snap
 			there.moved = moved
 			if err := scan(node, parts, &there); err != nil {
 				return err
@@ -59,14 +59,14 @@ func (gw *Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, l *Layout,
 			left, until = n, time.Now().Add(gw.cfg.StatementTimeout)
 		}
 		var err error
-		if todo, err = gw.whereMoved(ctx, until, p, l, moved); err != nil {
+		if todo, err = gw.whereMoved(ctx, until, p, snap, moved); err != nil {
 			return searched{err}
 		}
 	}
 }
 
-// whereMoved finds the nodes of partitions that have moved, once those can read them at l's tick.
-func (gw *Gateway) whereMoved(ctx context.Context, until time.Time, p *plan.Plan, l *Layout, moved *movedPartitions) (map[ids.NodeID][]ids.PartitionID, error) {
+// whereMoved finds the nodes of partitions that have moved, once those can read them at the snapshot's tick.
+func (gw *Gateway) whereMoved(ctx context.Context, until time.Time, p *plan.Plan, snap *Snapshot, moved *movedPartitions) (map[ids.NodeID][]ids.PartitionID, error) {
 	wait, cancel := retry.WithinDeadline(ctx, time.Until(until))
 	defer cancel()
 	if retry.Pause(wait, retry.Soon) != nil {
@@ -75,7 +75,7 @@ func (gw *Gateway) whereMoved(ctx context.Context, until time.Time, p *plan.Plan
 		}
 		return nil, moved.err
 	}
-	now, err := gw.Readable(wait, InputsOf(p), l.Tick, 0, l.maxStaleness)
+	now, err := gw.Readable(wait, InputsOf(p), snap.Tick, 0, snap.maxStaleness)
 	if err != nil {
 		return nil, err
 	}

@@ -22,8 +22,8 @@ type Overlay interface {
 	Reader(scan *plan.Scan) func(context.Context, *PartitionScan) error
 }
 
-// overlaid tells whether the layout is of a transaction that has written something.
-func (l *Layout) overlaid() bool { return l.Own != nil && !l.Own.Empty() }
+// overlaid tells whether the snapshot is of a transaction that has written something.
+func (snap *Snapshot) overlaid() bool { return snap.Own != nil && !snap.Own.Empty() }
 
 // SupersededRows tells a scan which stored rows a transaction has changed.
 type SupersededRows struct {
@@ -77,22 +77,22 @@ func (r *SupersededRows) drop(d *record.Delta, schema record.Schema) *record.Del
 }
 
 // superseded returns which stored rows a scan here leaves out; nil: none.
-func (l *Layout) superseded(scan *plan.Scan) *SupersededRows {
-	if l.left != nil || !l.overlaid() {
-		return l.left
+func (snap *Snapshot) superseded(scan *plan.Scan) *SupersededRows {
+	if snap.left != nil || !snap.overlaid() {
+		return snap.left
 	}
-	return l.Own.Superseded(scan)
+	return snap.Own.Superseded(scan)
 }
 
 // leftOut returns which stored rows the other nodes are to leave out, by the stage that scans them.
-func (gw *Gateway) leftOut(p *plan.Plan, l *Layout) (map[int]*internalv1.SupersededRows, error) {
-	if _, here := l.nodes[gw.self]; !l.overlaid() || here && len(l.nodes) == 1 {
+func (gw *Gateway) leftOut(p *plan.Plan, snap *Snapshot) (map[int]*internalv1.SupersededRows, error) {
+	if _, here := snap.nodes[gw.self]; !snap.overlaid() || here && len(snap.nodes) == 1 {
 		return nil, nil
 	}
 	out, size := map[int]*internalv1.SupersededRows{}, 0
 	for i := range len(p.Stages) - 1 {
 		scan := p.Stages[i].Ops[LeafOf(&p.Stages[i])].Scan
-		left := l.Own.LeftOut(scan)
+		left := snap.Own.LeftOut(scan)
 		if left == nil {
 			continue
 		}
@@ -110,17 +110,17 @@ func (gw *Gateway) leftOut(p *plan.Plan, l *Layout) (map[int]*internalv1.Superse
 }
 
 // scanOwn runs a stage of p over what the transaction has written of what the stage scans, as if that were in a partition of its own.
-func (gw *Gateway) scanOwn(ctx context.Context, p *plan.Plan, number int, l *Layout, emit func(*record.Delta) error) error {
+func (gw *Gateway) scanOwn(ctx context.Context, p *plan.Plan, number int, snap *Snapshot, emit func(*record.Delta) error) error {
 	stage := &p.Stages[number]
 	leaf := LeafOf(stage)
-	read := l.Own.Reader(stage.Ops[leaf].Scan)
+	read := snap.Own.Reader(stage.Ops[leaf].Scan)
 	if read == nil {
 		return nil
 	}
 	memory := gw.queries.Begin(ctx)
 	defer memory.End()
 	none := ids.PartitionID(gw.catalog().Partitions())
-	return gw.local.scanInto(ctx, stage, leaf, none, l, number, scanMemory{memory, scanBytes(memory.Limit(), p, 1)}, func(d *record.Delta) error {
+	return gw.local.scanInto(ctx, stage, leaf, none, snap, number, scanMemory{memory, scanBytes(memory.Limit(), p, 1)}, func(d *record.Delta) error {
 		if d == nil || d.N == 0 {
 			return nil
 		}

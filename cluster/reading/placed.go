@@ -16,14 +16,14 @@ import (
 
 // nodesOf returns which nodes a stage is run at, and over which of their partitions: all, or those that can have the rows that it looks for. A row
 // that is read by its key, as INSERT does for each, then costs the work of one partition.
-func (l *Layout) nodesOf(c *catalogcache.Snapshot, s *plan.Stage) map[ids.NodeID][]ids.PartitionID {
+func (snap *Snapshot) nodesOf(c *catalogcache.Snapshot, s *plan.Stage) map[ids.NodeID][]ids.PartitionID {
 	scan := s.Ops[LeafOf(s)].Scan
 	wanted, some := placedIn(c, scan)
 	if !some {
-		return WithinView(c, l.nodes, scan.Object)
+		return WithinView(c, snap.nodes, scan.Object)
 	}
 	out := map[ids.NodeID][]ids.PartitionID{}
-	for node, parts := range l.nodes {
+	for node, parts := range snap.nodes {
 		for _, p := range parts {
 			if slices.Contains(wanted, p) {
 				out[node] = append(out[node], p)
@@ -83,8 +83,8 @@ func partitionOfKey(c *catalogcache.Snapshot, o *sql.Object, key []record.Value)
 }
 
 // nodeOf returns the node that is asked for a partition, or "".
-func (l *Layout) nodeOf(p ids.PartitionID) ids.NodeID {
-	for node, parts := range l.nodes {
+func (snap *Snapshot) nodeOf(p ids.PartitionID) ids.NodeID {
+	for node, parts := range snap.nodes {
 		if slices.Contains(parts, p) {
 			return node
 		}
@@ -120,8 +120,8 @@ func placeOf(c *catalogcache.Snapshot, o *sql.Object, by [][]int, key []record.V
 }
 
 // scanOrder returns each node with its partitions. With InOrder, it returns one partition at a time, in ascending order.
-func (l *Layout) scanOrder(nodes map[ids.NodeID][]ids.PartitionID) iter.Seq2[ids.NodeID, []ids.PartitionID] {
-	if !l.InOrder {
+func (snap *Snapshot) scanOrder(nodes map[ids.NodeID][]ids.PartitionID) iter.Seq2[ids.NodeID, []ids.PartitionID] {
+	if !snap.InOrder {
 		return maps.All(nodes)
 	}
 	nodeOf := map[ids.PartitionID]ids.NodeID{}

@@ -171,15 +171,15 @@ func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query
 	if int(req.Stage) >= len(p.Stages) {
 		return fault.New(fault.Invalid, "scan of stage %d of %d", req.Stage, len(p.Stages))
 	}
-	l := &Layout{Tick: ids.Tick(req.Tick), left: supersededFrom(req.Superseded), followers: req.Followers, Late: new(atomic.Int64)}
+	snap := &Snapshot{Tick: ids.Tick(req.Tick), left: supersededFrom(req.Superseded), followers: req.Followers, Late: new(atomic.Int64)}
 	if req.Analyze {
-		l.Measure = &Measured{Stages: map[int][]uint64{}}
+		snap.Measure = &Measured{Stages: map[int][]uint64{}}
 	}
 	if req.TellMoved {
-		l.moved = &movedPartitions{}
+		snap.moved = &movedPartitions{}
 	}
-	if l.MustSee = ids.Tick(req.AsNow); l.MustSee != 0 {
-		if !pr.stageUnchanged(&p.Stages[req.Stage], parts, l) {
+	if snap.MustSee = ids.Tick(req.AsNow); snap.MustSee != 0 {
+		if !pr.stageUnchanged(&p.Stages[req.Stage], parts, snap) {
 			return ErrRowChanged
 		}
 		if err := stream.Send(&internalv1.ScanResponse{AsNow: true}); err != nil {
@@ -189,7 +189,7 @@ func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query
 	statement := pr.queries.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role, Background: req.Background})
 	defer statement.Close()
 	w := pr.workers.find(req.Work)
-	err = statement.Explain(pr.scan(statement, p, int(req.Stage), parts, l, func(d *record.Delta) error {
+	err = statement.Explain(pr.scan(statement, p, int(req.Stage), parts, snap, func(d *record.Delta) error {
 		if w != nil {
 			return w.explain(w.route(int(req.Stage), d))
 		}
@@ -198,16 +198,16 @@ func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query
 		})
 	}))
 	if err == nil && req.Analyze {
-		err = stream.Send(&internalv1.ScanResponse{OpRows: l.Measure.Stages[int(req.Stage)], Counts: l.Measure.scans[int(req.Stage)]})
+		err = stream.Send(&internalv1.ScanResponse{OpRows: snap.Measure.Stages[int(req.Stage)], Counts: snap.Measure.scans[int(req.Stage)]})
 	}
-	if late := l.Late.Load(); err == nil && late > 0 {
+	if late := snap.Late.Load(); err == nil && late > 0 {
 		err = stream.Send(&internalv1.ScanResponse{Late: late})
 	}
 	if err == nil && req.Background {
 		err = stream.Send(&internalv1.ScanResponse{CpuNs: int64(statement.Usage().CPU)})
 	}
-	if err == nil && req.TellMoved && len(l.moved.parts) > 0 {
-		err = stream.Send(&internalv1.ScanResponse{Moved: PartitionNumbers(l.moved.parts)})
+	if err == nil && req.TellMoved && len(snap.moved.parts) > 0 {
+		err = stream.Send(&internalv1.ScanResponse{Moved: PartitionNumbers(snap.moved.parts)})
 	}
 	return err
 }
@@ -234,9 +234,9 @@ func (pr *Partitions) Requested(numbers []uint32) ([]ids.PartitionID, error) {
 	return parts, nil
 }
 
-// scan runs a stage of p over partitions of which this node is the primary, at l's tick, which Progress allowed.
-// emit is called by one goroutine at a time and must not keep the delta. Partitions that aren't here any more are noted in l.moved.
-func (pr *Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts []ids.PartitionID, l *Layout, emit func(*record.Delta) error) error {
+// scan runs a stage of p over partitions of which this node is the primary, at the snapshot's tick, which Progress allowed.
+// emit is called by one goroutine at a time and must not keep the delta. Partitions that aren't here any more are noted in snap.moved.
+func (pr *Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts []ids.PartitionID, snap *Snapshot, emit func(*record.Delta) error) error {
 	first := &p.Stages[number]
 	leaf := LeafOf(first)
 	if leaf < 0 {
@@ -264,11 +264,11 @@ func (pr *Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts 
 	work := func(ctx context.Context) error {
 		for id := range todo {
 			began := false
-			err := pr.scanPartition(ctx, first, leaf, counted, id, l, number, held, func(d *record.Delta) error {
+			err := pr.scanPartition(ctx, first, leaf, counted, id, snap, number, held, func(d *record.Delta) error {
 				began = began || d != nil && d.N > 0
 				return locked(d)
 			})
-			if err != nil && (began || !l.moved.take(err, id)) {
+			if err != nil && (began || !snap.moved.take(err, id)) {
 				return err
 			}
 		}
@@ -340,35 +340,35 @@ func (s *PartitionScan) flush() error {
 }
 
 // scanPartition runs a stage over one partition. counted is as for laneStage.
-func (pr *Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, counted bool, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error) error {
+func (pr *Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, counted bool, p ids.PartitionID, snap *Snapshot, number int, memory scanMemory, emit func(*record.Delta) error) error {
 	scan := first.Ops[leaf].Scan
 	backwards := false
-	if l.Measure == nil {
+	if snap.Measure == nil {
 		if f := pr.firstBy(first, leaf); f != nil {
 			first, emit, backwards = f.stage, f.upTo(emit), f.backwards
 		}
 	}
-	err := pr.scanInto(ctx, first, leaf, p, l, number, memory, emit, func(s *PartitionScan) error {
+	err := pr.scanInto(ctx, first, leaf, p, snap, number, memory, emit, func(s *PartitionScan) error {
 		switch scan.Kind {
 		case plan.ScanView:
-			if s.left = l.superseded(scan); s.left == nil && l.Measure == nil && countsAll(first) {
+			if s.left = snap.superseded(scan); s.left == nil && snap.Measure == nil && countsAll(first) {
 				if done, err := pr.countView(ctx, s, scan, p); done || err != nil {
 					return NotServedYet(err)
 				}
 			}
 			var files scanCounts
 			err := pr.scanView(ctx, s, first, p, backwards, &files)
-			if err == nil && l.Measure != nil && files != (scanCounts{}) {
-				l.Measure.addScan(number, &internalv1.ScanCounts{ColumnFiles: files[:]})
+			if err == nil && snap.Measure != nil && files != (scanCounts{}) {
+				snap.Measure.addScan(number, &internalv1.ScanCounts{ColumnFiles: files[:]})
 			}
 			return err
 		case plan.ScanStream, plan.ScanDead:
-			if err := pr.checkReached(l, p, s.asOf); err != nil {
+			if err := pr.checkReached(snap, p, s.asOf); err != nil {
 				return err
 			}
 			counts, err := pr.scanStream(ctx, s, first, p, counted || countsAll(first))
-			if err == nil && l.Measure != nil {
-				l.Measure.addScan(number, counts)
+			if err == nil && snap.Measure != nil {
+				snap.Measure.addScan(number, counts)
 			}
 			return err
 		}
@@ -381,9 +381,9 @@ func (pr *Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf
 }
 
 // scanInto runs a stage over the rows that read pushes into its scan, as partition p's.
-func (pr *Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error,
+func (pr *Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, snap *Snapshot, number int, memory scanMemory, emit func(*record.Delta) error,
 	read func(*PartitionScan) error) error {
-	s := &PartitionScan{leaf: leaf, Tick: l.Tick, cache: l.Scans, stream: Linear(first), sieve: joinfilter.Sieve{Filters: first.Ops[leaf].Scan.JoinFilters}}
+	s := &PartitionScan{leaf: leaf, Tick: snap.Tick, cache: snap.Scans, stream: Linear(first), sieve: joinfilter.Sieve{Filters: first.Ops[leaf].Scan.JoinFilters}}
 	s.task = memory.newTask(ctx, s.stream)
 	s.emit = s.task.outside(emit)
 	s.task.Begin(resource.AdHoc)
@@ -392,7 +392,7 @@ func (pr *Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int,
 	if s.task.scansAll = readsAll(first.Ops[leaf].Scan); s.task.scansAll {
 		s.task.AwaitTurn()
 	}
-	env := s.task.env(operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream})
+	env := s.task.env(operator.Env{Mode: dataflow.AdHoc, NowTick: snap.Tick, Partition: p, AppendOnly: s.stream})
 	if s.stream {
 		env.Pass = s.emit
 	} else if combines(first) {
@@ -402,7 +402,7 @@ func (pr *Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int,
 	if s.frag, err = dataflow.New(first.Ops, env); err != nil {
 		return err
 	}
-	if s.asOf = l.Tick; first.Ops[leaf].Scan.AsOf > 0 {
+	if s.asOf = snap.Tick; first.Ops[leaf].Scan.AsOf > 0 {
 		s.asOf = ids.Tick(first.Ops[leaf].Scan.AsOf)
 	}
 	if err := read(s); err != nil {
@@ -411,10 +411,10 @@ func (pr *Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int,
 	if err := s.flush(); err != nil {
 		return err
 	}
-	if l.Measure != nil {
-		l.Measure.add(number, s.frag.OpRows(nil))
+	if snap.Measure != nil {
+		snap.Measure.add(number, s.frag.OpRows(nil))
 	}
-	l.countLate(s.frag.Counts().Late)
+	snap.countLate(s.frag.Counts().Late)
 	return nil
 }
 

@@ -35,7 +35,7 @@ type tickSearch struct {
 //
 // If the primaries do not respond for catalogcache.StaleGrace, it returns what this node can read alone, provided that is no older than maxStaleness.
 // It fails at once if no tick has arrived for that long.
-func (gw *Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+func (gw *Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Snapshot, error) {
 	s := &tickSearch{inputs: inputs, minTick: minTick, wanted: wanted, maxStaleness: maxStaleness}
 	if !resource.InBackground(ctx) { // background work does not speed up the ticks
 		s.recent = gw.awaits()
@@ -48,13 +48,13 @@ const oneTickPatience = 50 * time.Millisecond
 
 // ReadableAfterChange is Readable for a writer whose row has changed since the tick that it has tried. Such a writer needs one more tick. Readable
 // would speed up all ticks for a while, and a busy table has enough of these writers to make that permanent.
-func (gw *Gateway) ReadableAfterChange(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+func (gw *Gateway) ReadableAfterChange(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Snapshot, error) {
 	defer time.AfterFunc(oneTickPatience, gw.applied.WantTick).Stop()
 	return gw.awaitReadable(ctx, &tickSearch{inputs: inputs, minTick: minTick, wanted: wanted, recent: gw.awaitsOne(), maxStaleness: maxStaleness})
 }
 
 // awaitReadable is Readable after the leader has been notified.
-func (gw *Gateway) awaitReadable(ctx context.Context, s *tickSearch) (*Layout, error) {
+func (gw *Gateway) awaitReadable(ctx context.Context, s *tickSearch) (*Snapshot, error) {
 	begun := time.Now()
 	if s.past = gw.readsReplaced(s.inputs); s.past {
 		s.recent = 0
@@ -65,9 +65,9 @@ func (gw *Gateway) awaitReadable(ctx context.Context, s *tickSearch) (*Layout, e
 	for {
 		overdue := time.Since(begun) >= catalogcache.StaleGrace
 		if overdue || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
-			var l *Layout
-			if l, alone = gw.readableHere(s.inputs, s.minTick, s.maxStaleness); alone == nil {
-				return l, nil
+			var snap *Snapshot
+			if snap, alone = gw.readableHere(s.inputs, s.minTick, s.maxStaleness); alone == nil {
+				return snap, nil
 			}
 			if stale := gw.applied.Fresh(s.maxStaleness); stale != nil {
 				return nil, fault.New(fault.Unavailable, "%v; %v", stale, alone).WithReason(catalogcache.ReasonTooStale)
@@ -76,12 +76,12 @@ func (gw *Gateway) awaitReadable(ctx context.Context, s *tickSearch) (*Layout, e
 		if overdue {
 			s.wanted = 0 // an older answer is better than none
 		}
-		l, timedOut, err := gw.askPrimaries(ctx, s)
+		snap, timedOut, err := gw.askPrimaries(ctx, s)
 		switch {
 		case errors.Is(err, errAskAgain):
 			continue
 		case err == nil:
-			return l, nil
+			return snap, nil
 		case fault.HasReason(err, views.ReasonNotReadable):
 			bulk = err
 		case !timedOut: // an attempt that timed out may have been too short to learn the cause
@@ -103,7 +103,7 @@ func (gw *Gateway) awaitReadable(ctx context.Context, s *tickSearch) (*Layout, e
 var errAskAgain = errors.New("the primaries must be asked for another tick")
 
 // askPrimaries makes one attempt to find a tick that satisfies the bounds.
-func (gw *Gateway) askPrimaries(ctx context.Context, s *tickSearch) (_ *Layout, timedOut bool, _ error) {
+func (gw *Gateway) askPrimaries(ctx context.Context, s *tickSearch) (_ *Snapshot, timedOut bool, _ error) {
 	least, timeout := max(s.minTick, s.wanted), catalogcache.StaleGrace
 	forRecent := s.recent > least
 	if forRecent {
@@ -115,7 +115,7 @@ func (gw *Gateway) askPrimaries(ctx context.Context, s *tickSearch) (_ *Layout, 
 	s.recent = 0
 	try, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	l, err := gw.tryReadable(try, s.inputs, least)
+	snap, err := gw.tryReadable(try, s.inputs, least)
 	// gRPC may report the deadline a moment before the context does.
 	timedOut = try.Err() == context.DeadlineExceeded || fault.KindOf(err) == fault.Deadline
 	switch {
@@ -125,17 +125,17 @@ func (gw *Gateway) askPrimaries(ctx context.Context, s *tickSearch) (_ *Layout, 
 	case err != nil:
 		return nil, timedOut, err
 	// A primary has acknowledged writes above the tick. They are not worth waiting for if an input lags far behind them.
-	case !s.awaitedWrite && l.unclosed > l.Tick && l.unclosed-l.Tick < ids.Tick(catalogcache.StaleGrace.Microseconds()):
-		s.recent, s.awaitedWrite = l.unclosed, true
+	case !s.awaitedWrite && snap.unclosed > snap.Tick && snap.unclosed-snap.Tick < ids.Tick(catalogcache.StaleGrace.Microseconds()):
+		s.recent, s.awaitedWrite = snap.unclosed, true
 		gw.applied.WantTick()
 		return nil, false, errAskAgain
 	}
-	if age := gw.applied.TickAge(l.Tick); age > s.maxStaleness && !s.past {
+	if age := gw.applied.TickAge(snap.Tick); age > s.maxStaleness && !s.past {
 		return nil, timedOut, fault.New(fault.Unavailable, "the newest tick that can be read in all partitions, %d, is %v old, more than max_staleness (%v)",
-			l.Tick, age.Round(time.Second), s.maxStaleness).WithReason(catalogcache.ReasonTooStale)
+			snap.Tick, age.Round(time.Second), s.maxStaleness).WithReason(catalogcache.ReasonTooStale)
 	}
-	l.maxStaleness = s.maxStaleness
-	return l, false, nil
+	snap.maxStaleness = s.maxStaleness
+	return snap, false, nil
 }
 
 // readsReplaced reports whether the only input is a replaced view as of a tick.

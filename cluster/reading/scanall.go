@@ -62,9 +62,9 @@ func (gw *Gateway) QueryAt(ctx context.Context, p *plan.Plan, tick ids.Tick, fn 
 	p.Stages[0].Ops[0].Scan.AsOf = uint64(tick)
 	wait, cancel := retry.WithinDeadline(ctx, gw.cfg.StatementTimeout)
 	defer cancel()
-	l, err := gw.Readable(wait, InputsOf(p), tick, 0, gw.cfg.MaxStaleness)
+	snap, err := gw.Readable(wait, InputsOf(p), tick, 0, gw.cfg.MaxStaleness)
 	if err != nil {
 		return err
 	}
-	return gw.Query(ctx, p, l, fn)
+	return gw.Query(ctx, p, snap, fn)
 }

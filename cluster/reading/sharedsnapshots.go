@@ -41,7 +41,7 @@ type sharedSnapshot struct {
 	catalog  *catalogcache.Snapshot
 	relation *sql.Object
 	expires  time.Time
-	snapshot *Layout       // must not be modified
+	snapshot *Snapshot     // must not be modified
 	found    chan struct{} // of a view: closed when snapshot has been set, or stays nil
 }
 
@@ -51,7 +51,7 @@ func (s *sharedSnapshot) serves(c *catalogcache.Snapshot, o *sql.Object) bool {
 }
 
 // sharedTableSnapshot returns a snapshot at a tick that this node's partitions of a table have reached, or nil.
-func (gw *Gateway) sharedTableSnapshot(ctx context.Context, table *sql.Object) *Layout {
+func (gw *Gateway) sharedTableSnapshot(ctx context.Context, table *sql.Object) *Snapshot {
 	c, slot := gw.catalog(), gw.shared.slot(table)
 	if s := slot.ready.Load(); s.serves(c, table) {
 		return s.snapshot
@@ -69,7 +69,7 @@ func (gw *Gateway) sharedTableSnapshot(ctx context.Context, table *sql.Object) *
 
 // ShareSnapshot returns the result of find, which calls Readable for a result of KeyedRelation. A view's row can depend on any write, so its tick
 // must come from all primaries. Other statements on the same view may therefore use that result.
-func (gw *Gateway) ShareSnapshot(view *sql.Object, find func() (*Layout, error)) (*Layout, error) {
+func (gw *Gateway) ShareSnapshot(view *sql.Object, find func() (*Snapshot, error)) (*Snapshot, error) {
 	if view.Kind == syntax.ObjectTable {
 		return find()
 	}
@@ -77,16 +77,16 @@ func (gw *Gateway) ShareSnapshot(view *sql.Object, find func() (*Layout, error))
 	defer close(s.found)
 	slot := gw.shared.slot(view)
 	slot.pending.Store(s)
-	l, err := find()
-	if err == nil && !l.Alone && gw.applied.TickAge(l.Tick) <= maxSharedAge-viewSnapshotReuse {
-		s.snapshot = &Layout{Tick: l.Tick, nodes: maps.Clone(l.nodes), unasked: true, maxStaleness: gw.cfg.MaxStaleness}
+	snap, err := find()
+	if err == nil && !snap.Alone && gw.applied.TickAge(snap.Tick) <= maxSharedAge-viewSnapshotReuse {
+		s.snapshot = &Snapshot{Tick: snap.Tick, nodes: maps.Clone(snap.nodes), unasked: true, maxStaleness: gw.cfg.MaxStaleness}
 		slot.ready.Store(s)
 	}
-	return l, err
+	return snap, err
 }
 
 // sharedViewSnapshot returns the snapshot from ShareSnapshot if it includes a tick, and otherwise nil.
-func (gw *Gateway) sharedViewSnapshot(view *sql.Object, mustSee ids.Tick) *Layout {
+func (gw *Gateway) sharedViewSnapshot(view *sql.Object, mustSee ids.Tick) *Snapshot {
 	c, slot := gw.catalog(), gw.shared.slot(view)
 	s := slot.ready.Load()
 	if !s.serves(c, view) {

@@ -25,8 +25,8 @@ import (
 var errSpread = errors.New("the query is large enough to use all nodes")
 
 // untilLarge returns g.take, which fails with errSpread once the query should be spread.
-func (gw *Gateway) untilLarge(p *plan.Plan, l *Layout, g *gathering) func(stage int, d *record.Delta) error {
-	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.catalog().State) && p.NewFeature() != "" {
+func (gw *Gateway) untilLarge(p *plan.Plan, snap *Snapshot, g *gathering) func(stage int, d *record.Delta) error {
+	if g.stream || snap.Alone || snap.InOrder || len(snap.nodes) < 2 || !catalog.Upgraded(gw.catalog().State) && p.NewFeature() != "" {
 		return g.take
 	}
 	rows, limit, large := make([]int64, len(p.Stages)), gw.cfg.SpreadRows, false
@@ -67,39 +67,39 @@ type spreadQuery struct {
 }
 
 // querySpread is queryOnce on all nodes.
-func (gw *Gateway) querySpread(ctx context.Context, p *plan.Plan, layout *Layout, emit func(*record.Delta) error) error {
+func (gw *Gateway) querySpread(ctx context.Context, p *plan.Plan, base *Snapshot, emit func(*record.Delta) error) error {
 	memory := gw.queries.Begin(ctx)
-	q := &spreadQuery{schedule: gw.scheduleJoins(p, layout, memory.Limit())}
+	q := &spreadQuery{schedule: gw.scheduleJoins(p, base, memory.Limit())}
 	memory.End()
 	var watched map[int][]int
 	if q.schedule != nil {
 		watched = q.schedule.Watched()
 	}
 	if q.Plan = gw.spreadPlan(p, watched); q.Plan == nil { // a side of a join is no longer small
-		return gw.queryHere(ctx, p, layout, false, emit)
+		return gw.queryHere(ctx, p, base, false, emit)
 	}
-	l, nodes := *layout, []ids.NodeID{gw.self}
-	for _, node := range slices.Sorted(maps.Keys(l.nodes)) {
+	snap, nodes := *base, []ids.NodeID{gw.self}
+	for _, node := range slices.Sorted(maps.Keys(snap.nodes)) {
 		if node != gw.self {
 			nodes = append(nodes, node)
 		}
 	}
-	if l.work = rand.Uint64() | 1; l.Measure != nil {
-		*l.Measure = Measured{Stages: map[int][]uint64{}, Nodes: len(nodes)}
+	if snap.work = rand.Uint64() | 1; snap.Measure != nil {
+		*snap.Measure = Measured{Stages: map[int][]uint64{}, Nodes: len(nodes)}
 	}
 	var err error
-	if q.own, err = gw.workers.start(ctx, l.work, q.Stages, nodes, l.Tick, emit); err != nil {
+	if q.own, err = gw.workers.start(ctx, snap.work, q.Stages, nodes, snap.Tick, emit); err != nil {
 		return err
 	}
 	defer q.own.close()
-	if err = q.start(gw, l.Tick); err == nil {
-		err = q.run(gw, p, &l)
+	if err = q.start(gw, snap.Tick); err == nil {
+		err = q.run(gw, p, &snap)
 	}
 	if err != nil && ctx.Err() != nil { // the workers report only that they have ended
 		return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "the query has ended")
 	}
-	if err == nil && l.Measure != nil {
-		l.Measure.add(len(p.Stages)-1, q.originalRows(p, l.Measure))
+	if err == nil && snap.Measure != nil {
+		snap.Measure.add(len(p.Stages)-1, q.originalRows(p, snap.Measure))
 	}
 	return err
 }
@@ -162,13 +162,13 @@ func (q *spreadQuery) step(req *internalv1.WorkRequest) (opRows []uint64, failed
 	return opRows, failed
 }
 
-func (q *spreadQuery) run(gw *Gateway, p *plan.Plan, l *Layout) (err error) {
+func (q *spreadQuery) run(gw *Gateway, p *plan.Plan, snap *Snapshot) (err error) {
 	last := len(q.Stages) - 1
 	scan := func(p *plan.Plan, stages []int) error {
 		if err := q.muteWatches(); err != nil {
 			return err
 		}
-		if err := gw.gatherStages(q.own.ctx, p, stages, l, q.own.route); err != nil {
+		if err := gw.gatherStages(q.own.ctx, p, stages, snap, q.own.route); err != nil {
 			return err
 		}
 		return q.finish(stages)
@@ -180,14 +180,14 @@ func (q *spreadQuery) run(gw *Gateway, p *plan.Plan, l *Layout) (err error) {
 		}
 		err = scan(p, stages)
 	} else if err = q.own.with(last, q.watch); err == nil {
-		err = inTurn(q.schedule, l, q.endEarly, scan)
+		err = inTurn(q.schedule, snap, q.endEarly, scan)
 	}
 	if err != nil {
 		return err
 	}
 	resp, err := q.own.step(&internalv1.WorkRequest{Finish: []uint32{uint32(last)}})
 	q.opRows[last] = resp.GetOpRows()
-	l.countLate(q.late + resp.GetLate())
+	snap.countLate(q.late + resp.GetLate())
 	return err
 }
 

@@ -49,9 +49,9 @@ type TableReader struct {
 	Written *Written
 }
 
-// Layout chooses a tick at which a table can be read, no older than least. The tick is also no older than wanted, unless the node is cut off or
+// Snapshot chooses a tick at which a table can be read, no older than least. The tick is also no older than wanted, unless the node is cut off or
 // that takes longer than catalogcache.StaleGrace.
-func (r *TableReader) Layout(ctx context.Context, table *sql.Object, least, wanted ids.Tick) (*Layout, error) {
+func (r *TableReader) Snapshot(ctx context.Context, table *sql.Object, least, wanted ids.Tick) (*Snapshot, error) {
 	gw := r.Gateway
 	ctx, cancel := retry.WithinDeadline(ctx, gw.cfg.StatementTimeout)
 	defer cancel()
@@ -64,16 +64,16 @@ func (r *TableReader) Layout(ctx context.Context, table *sql.Object, least, want
 	}
 	// After a crash, a table replays its log from a checkpoint. An older tick could lack writes that this node has acknowledged.
 	least = max(least, r.Written.Started())
-	l, err := gw.Readable(ctx, []Input{{Object: table.ID, View: true, Name: table.Name}}, least, wanted, gw.cfg.MaxStaleness)
-	if err != nil || l.Alone {
-		return l, err
+	snap, err := gw.Readable(ctx, []Input{{Object: table.ID, View: true, Name: table.Name}}, least, wanted, gw.cfg.MaxStaleness)
+	if err != nil || snap.Alone {
+		return snap, err
 	}
-	return l, gw.applied.Fresh(gw.cfg.MaxStaleness)
+	return snap, gw.applied.Fresh(gw.cfg.MaxStaleness)
 }
 
-// RowLayout is Gateway.ConfirmedSnapshot for the lookup of one row, which must include the writes up to least and those of this node. It returns nil if Layout
+// RowSnapshot is Gateway.ConfirmedSnapshot for the lookup of one row, which must include the writes up to least and those of this node. It returns nil if Snapshot
 // must be used.
-func (r *TableReader) RowLayout(ctx context.Context, table *sql.Object, least ids.Tick) *Layout {
+func (r *TableReader) RowSnapshot(ctx context.Context, table *sql.Object, least ids.Tick) *Snapshot {
 	return r.Gateway.ConfirmedSnapshot(ctx, table, 0, max(least, r.Written.Newest(), 1))
 }
 
@@ -104,18 +104,18 @@ func (r *TableReader) findKeyOnce(ctx context.Context, log *millracev1.Stream, k
 	}
 	q.Records = RecordKeys(q.Rows, q.Key)
 	// The read need not wait for this node's latest writes, because the caller's conditional append detects a tick that is too old.
-	l, err := r.Layout(ctx, table, least, 0)
+	snap, err := r.Snapshot(ctx, table, least, 0)
 	if err != nil {
 		return 0, nil, err
 	}
-	existing, err := r.Gateway.ReadKeys(ctx, l, q)
+	existing, err := r.Gateway.ReadKeys(ctx, snap, q)
 	if err != nil {
 		return 0, nil, err
 	}
 	for _, key := range q.Records {
 		if _, there := existing.At[string(key)]; there {
-			return l.Tick, key, nil
+			return snap.Tick, key, nil
 		}
 	}
-	return l.Tick, nil, nil
+	return snap.Tick, nil, nil
 }

@@ -7,14 +7,14 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// Unchanged reports whether an input has the same rows at the layout's tick as at an earlier tick. It reads no rows, and returns false whenever it
+// Unchanged reports whether an input has the same rows at the snapshot's tick as at an earlier tick. It reads no rows, and returns false whenever it
 // cannot be sure.
-func (gw *Gateway) Unchanged(ctx context.Context, l *Layout, in Input, since ids.Tick) bool {
-	if l.Alone || len(l.nodes) == 0 || since == 0 || since > l.Tick {
+func (gw *Gateway) Unchanged(ctx context.Context, snap *Snapshot, in Input, since ids.Tick) bool {
+	if snap.Alone || len(snap.nodes) == 0 || since == 0 || since > snap.Tick {
 		return false
 	}
-	for node, want := range l.nodes {
-		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(l.Tick), UnchangedSince: uint64(since)})
+	for node, want := range snap.nodes {
+		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(snap.Tick), UnchangedSince: uint64(since)})
 		if err != nil || !resp.Unchanged || !samePartitions(resp.Partitions, want) {
 			return false
 		}

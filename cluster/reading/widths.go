@@ -46,11 +46,11 @@ type Checksum struct {
 	Sum  uint64
 }
 
-// Checksum returns the checksum of a view at the layout's tick.
-func (gw *Gateway) Checksum(ctx context.Context, l *Layout, view uint64) (Checksum, error) {
+// Checksum returns the checksum of a view at the snapshot's tick.
+func (gw *Gateway) Checksum(ctx context.Context, snap *Snapshot, view uint64) (Checksum, error) {
 	var total Checksum
-	err := askEach(ctx, WithinView(gw.catalog(), l.nodes, view), func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.ChecksumResponse, error) {
-		req := &internalv1.ChecksumRequest{View: view, Partitions: parts, Tick: uint64(l.Tick)}
+	err := askEach(ctx, WithinView(gw.catalog(), snap.nodes, view), func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.ChecksumResponse, error) {
+		req := &internalv1.ChecksumRequest{View: view, Partitions: parts, Tick: uint64(snap.Tick)}
 		if node == gw.self {
 			return gw.local.Checksum(ctx, req)
 		}

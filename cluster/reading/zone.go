@@ -25,14 +25,14 @@ const zonePatience = time.Second
 // zoneCounts counts the calls of ReadableInZone by their outcome.
 type zoneCounts struct{ same, other atomic.Uint64 }
 
-// ZoneQueries returns how many layouts of ReadableInZone stayed within the zone, and how many did not.
+// ZoneQueries returns how many snapshots of ReadableInZone stayed within the zone, and how many did not.
 func (gw *Gateway) ZoneQueries() (same, other uint64) {
 	return gw.zoned.same.Load(), gw.zoned.other.Load()
 }
 
 // ReadableInZone is Readable for a plan that prefers the replicas in this node's zone. It chooses the newest tick that all of them have, and ignores
 // wanted. If they cannot serve a tick within minTick and maxStaleness, it chooses the primaries.
-func (gw *Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+func (gw *Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Snapshot, error) {
 	c, inputs := gw.catalog(), InputsOf(p)
 	near := nearestReplicas(c.State, gw.self)
 	var tick ids.Tick
@@ -49,36 +49,36 @@ func (gw *Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wa
 	case usesIndex(p):
 		why = errors.New("only primaries have indexes")
 	default:
-		return gw.placed(&Layout{Tick: tick, nodes: near.nodes, followers: true, maxStaleness: maxStaleness}, near), nil
+		return gw.placed(&Snapshot{Tick: tick, nodes: near.nodes, followers: true, maxStaleness: maxStaleness}, near), nil
 	}
 	if tick > 0 {
 		minTick, wanted = progress.WholeTick(max(minTick, tick)), 0
 	}
-	l, err := gw.Readable(ctx, inputs, minTick, wanted, maxStaleness)
+	snap, err := gw.Readable(ctx, inputs, minTick, wanted, maxStaleness)
 	if err != nil {
 		return nil, err
 	}
 	if why == nil {
-		return gw.placed(l, near), nil
+		return gw.placed(snap, near), nil
 	}
 	// A session never returns to an older tick. If it read the newest one here, a busy session would stay ahead of the followers forever.
 	if tick > 0 {
-		l.Tick = minTick
+		snap.Tick = minTick
 	}
 	gw.zoned.other.Add(1)
-	l.Placement = "read from primaries: " + why.Error()
-	return l, nil
+	snap.Placement = "read from primaries: " + why.Error()
+	return snap, nil
 }
 
-// placed describes and counts a layout that reads the nearest replicas.
-func (gw *Gateway) placed(l *Layout, near nearest) *Layout {
+// placed describes and counts a snapshot that reads the nearest replicas.
+func (gw *Gateway) placed(snap *Snapshot, near nearest) *Snapshot {
 	if near.outside == 0 {
 		gw.zoned.same.Add(1)
 	} else {
 		gw.zoned.other.Add(1)
 	}
-	l.Placement = fmt.Sprintf("read from the zone: %d of %d partitions, %d of them on followers", near.total-near.outside, near.total, near.followers)
-	return l
+	snap.Placement = fmt.Sprintf("read from the zone: %d of %d partitions, %d of them on followers", near.total-near.outside, near.total, near.followers)
+	return snap
 }
 
 // nearest assigns each partition to a replica in a zone, or to its primary if the zone has none.
@@ -174,8 +174,8 @@ func (pr *Partitions) replicaProgress(req *internalv1.ProgressRequest) (*interna
 
 // checkReached fails unless a follower's log is complete up to a tick. A follower that has restarted since it reported its tick knows less to be
 // committed, and would silently omit records.
-func (pr *Partitions) checkReached(l *Layout, p ids.PartitionID, tick ids.Tick) error {
-	if !l.followers {
+func (pr *Partitions) checkReached(snap *Snapshot, p ids.PartitionID, tick ids.Tick) error {
+	if !snap.followers {
 		return nil
 	}
 	if _, primary := pr.host.Closed(p); primary {

@@ -48,8 +48,8 @@ type Config struct {
 
 // Gateway reads snapshots and reaches other nodes; see reading.Gateway.
 type Gateway interface {
-	Readable(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Layout, error)
-	Query(ctx context.Context, p *plan.Plan, l *reading.Layout, emit func(*record.Delta) error) error
+	Readable(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Snapshot, error)
+	Query(ctx context.Context, p *plan.Plan, l *reading.Snapshot, emit func(*record.Delta) error) error
 	QueryAt(ctx context.Context, p *plan.Plan, tick ids.Tick, emit func(*record.Delta) error) error
 	QueryClient(ids.NodeID) (internalv1.QueryClient, error)
 }

@@ -79,13 +79,13 @@ func (s *Store) attempt(ctx context.Context, table *sql.Object, m mutation, a *c
 	if reads == readsRange && a.least == 0 { // no commit detects a row that the read has missed
 		return 0, changeUnconfirmed, nil
 	}
-	var l *reading.Layout
+	var l *reading.Snapshot
 	if a.lookUp && reads == readsRow {
-		l = s.Reader.RowLayout(ctx, table, a.least)
+		l = s.Reader.RowSnapshot(ctx, table, a.least)
 	}
 	if a.lookUp = l != nil; !a.lookUp {
 		// The read need not wait for this node's latest writes, because the commit detects a tick that is too old.
-		l, err = s.Reader.Layout(ctx, table, a.least, 0)
+		l, err = s.Reader.Snapshot(ctx, table, a.least, 0)
 	}
 	if reading.IsReplaced(err) {
 		return 0, changeOutdated, nil

@@ -15,7 +15,7 @@ import (
 type mutation interface {
 	// prepare begins an attempt with the table's current definition.
 	prepare(table *sql.Object) (readKind, error)
-	evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Layout) (rowWrites, error)
+	evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Snapshot) (rowWrites, error)
 	// withoutTable returns the result if the table does not exist.
 	withoutTable(name string) error
 }
@@ -46,7 +46,7 @@ func (*insertion[R]) prepare(*sql.Object) (readKind, error) { return readsKeys, 
 
 func (*insertion[R]) withoutTable(name string) error { return errMissing(name) }
 
-func (m *insertion[R]) evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Layout) (rowWrites, error) {
+func (m *insertion[R]) evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Snapshot) (rowWrites, error) {
 	given, err := encodeRows(m.fields, table, m.rows)
 	if err != nil {
 		return rowWrites{}, err
@@ -96,7 +96,7 @@ func (m *update[R]) prepare(table *sql.Object) (_ readKind, err error) {
 
 func (*update[R]) withoutTable(string) error { return nil }
 
-func (m *update[R]) evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Layout) (rowWrites, error) {
+func (m *update[R]) evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Snapshot) (rowWrites, error) {
 	var rows []R
 	err := s.collect(ctx, m.selected, l, func(d *record.Delta) error {
 		for i := range d.N {
@@ -135,7 +135,7 @@ func (m *deletion) prepare(table *sql.Object) (_ readKind, err error) {
 
 func (*deletion) withoutTable(string) error { return nil }
 
-func (m *deletion) evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Layout) (w rowWrites, err error) {
+func (m *deletion) evaluate(ctx context.Context, s *Store, table *sql.Object, l *reading.Snapshot) (w rowWrites, err error) {
 	key := make([]int, len(table.Stream.PrimaryKey)) // the selection begins with these columns
 	for i := range key {
 		key[i] = i
@@ -166,7 +166,7 @@ func (s *selection) reads() readKind {
 }
 
 // collect passes the selected rows to a caller that keeps them, and fails if they exceed a statement's memory.
-func (s *Store) collect(ctx context.Context, selected *selection, l *reading.Layout, keep func(*record.Delta) error) error {
+func (s *Store) collect(ctx context.Context, selected *selection, l *reading.Snapshot, keep func(*record.Delta) error) error {
 	memory := s.Memory.Begin(ctx)
 	defer memory.End()
 	return s.Reader.Gateway.Query(ctx, selected.plan(), l, func(d *record.Delta) error {

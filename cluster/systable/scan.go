@@ -28,12 +28,12 @@ func (s *Store) scan(ctx context.Context, name string, current bool, columns []s
 		if err != nil {
 			return err
 		}
-		var l *reading.Layout
+		var l *reading.Snapshot
 		if mayLookUp && attempt == 1 && selected.isOneRow() {
-			l = s.Reader.RowLayout(ctx, table, least)
+			l = s.Reader.RowSnapshot(ctx, table, least)
 		}
 		if l == nil {
-			l, err = s.Reader.Layout(ctx, table, least, s.Reader.Written.Newest())
+			l, err = s.Reader.Snapshot(ctx, table, least, s.Reader.Written.Newest())
 		}
 		started := false
 		if err == nil {

@@ -96,7 +96,7 @@ type verification struct {
 	*facts
 	ch     *Checker
 	req    Request
-	layout *reading.Layout // nil if the view cannot be read
+	layout *reading.Snapshot // nil if the view cannot be read
 
 	// The results of investigate.
 	replanned bool

@@ -32,8 +32,8 @@ const (
 // Rows reads and compares the rows of views.
 type Rows interface {
 	TimeRange(ctx context.Context, view *sql.Object, column int, tick ids.Tick) (lowest, highest int64, ok bool, err error)
-	Readable(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Layout, error)
-	Checksum(ctx context.Context, l *reading.Layout, view uint64) (reading.Checksum, error)
+	Readable(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Snapshot, error)
+	Checksum(ctx context.Context, l *reading.Snapshot, view uint64) (reading.Checksum, error)
 }
 
 // widening is the leader's knowledge about the wider copy of a view. A new leader starts again with the comparison.

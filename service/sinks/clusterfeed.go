@@ -49,10 +49,10 @@ func (f *viewFeed) unchangedIn(c *catalogcache.Snapshot) *sql.Object {
 
 // layout finds a tick at which all partitions can be read, and their nodes. It never falls back to local replicas, because this node may be
 // isolated.
-func (f *viewFeed) layout(ctx context.Context, p *plan.Plan, least ids.Tick) (*reading.Layout, error) {
+func (f *viewFeed) layout(ctx context.Context, p *plan.Plan, least ids.Tick) (*reading.Snapshot, error) {
 	ctx, cancel := retry.WithinDeadline(ctx, f.runner.StatementTimeout)
 	defer cancel()
-	return retry.Call(ctx, retry.Promptly, func(int) (*reading.Layout, bool, error) {
+	return retry.Call(ctx, retry.Promptly, func(int) (*reading.Snapshot, bool, error) {
 		l, err := f.runner.Gateway.Readable(ctx, reading.InputsOf(p), least, 0, f.runner.MaxStaleness)
 		if err == nil && l.Alone {
 			return nil, true, fault.New(fault.Unavailable, "the primaries of %q are unreachable", f.view.Name)

@@ -15,7 +15,7 @@ import (
 
 // readableTable returns the rows of the table with this log, and a layout at which they include the given tick. After ALTER TABLE it waits until
 // the rows have their new columns.
-func (r *Runner) readableTable(ctx context.Context, log uint64, least ids.Tick) (*sql.Object, *reading.Layout, error) {
+func (r *Runner) readableTable(ctx context.Context, log uint64, least ids.Tick) (*sql.Object, *reading.Snapshot, error) {
 	var table *sql.Object
 	err := r.Applied.Await(ctx, func(c *catalogcache.Snapshot) (bool, error) {
 		def := c.Streams[ids.StreamID(log)]
@@ -35,7 +35,7 @@ func (r *Runner) readableTable(ctx context.Context, log uint64, least ids.Tick) 
 		return nil, nil, err
 	}
 	// The gateway offers the local replicas after a stall of one second, which must not fail a statement.
-	layout, err := retry.Call(ctx, retry.Promptly, func(int) (*reading.Layout, bool, error) {
+	layout, err := retry.Call(ctx, retry.Promptly, func(int) (*reading.Snapshot, bool, error) {
 		l, err := r.Gateway.Readable(ctx, reading.InputsOf(reading.ScanAll(table)), max(least, swapped, r.Applied.CreatedTick(table)), 0, clusterPatience)
 		if err == nil && l.Alone {
 			return nil, true, fault.New(fault.Unavailable, "the primaries of table %q are not responding", table.Name)

@@ -165,7 +165,7 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 	switch {
 	case ch.Add != nil:
 		if ch.Fill != nil {
-			l, err := al.reader.Layout(ctx, ch.Fill)
+			l, err := al.reader.Snapshot(ctx, ch.Fill)
 			if err != nil {
 				return nil, err
 			}

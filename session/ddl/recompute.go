@@ -131,7 +131,7 @@ func selectWhere(c *catalogcache.Snapshot, view *sql.Object, query *plan.Plan) (
 
 // count runs a query that returns one number.
 func (ex *Executor) count(ctx context.Context, p *plan.Plan) (n int64, err error) {
-	l, err := ex.alter.reader.Layout(ctx, p)
+	l, err := ex.alter.reader.Snapshot(ctx, p)
 	if err != nil {
 		return 0, err
 	}

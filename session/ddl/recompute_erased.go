@@ -55,7 +55,7 @@ func (ex *Executor) selectErased(ctx context.Context, r *recomputation, scan inh
 		return errCannotRecompute(r.view.Name, "the erased records alone do not identify the affected keys")
 	}
 	read.ErasedSince = catalog.Ancestor(r.old)
-	l, err := ex.alter.reader.Layout(ctx, p)
+	l, err := ex.alter.reader.Snapshot(ctx, p)
 	if err != nil {
 		return err
 	}

@@ -126,7 +126,7 @@ func dueTime(began time.Time, interval, step time.Duration, dashboard uint64) ti
 
 // chooseTick returns a tick at which the inputs of all panels can be read, apart from those in blocked. A view that has failed or is still
 // backfilling therefore affects only its own panels. With probe, some input is expected to be blocked.
-func (v *Viewer) chooseTick(ctx context.Context, probe bool) (l *reading.Layout, blocked map[reading.Input]error, err error) {
+func (v *Viewer) chooseTick(ctx context.Context, probe bool) (l *reading.Snapshot, blocked map[reading.Input]error, err error) {
 	var inputs []reading.Input
 	for _, p := range v.plans.panels {
 		for _, in := range p.inputs {
@@ -135,10 +135,10 @@ func (v *Viewer) chooseTick(ctx context.Context, probe bool) (l *reading.Layout,
 			}
 		}
 	}
-	layoutOf := func(inputs ...reading.Input) (*reading.Layout, error) {
+	layoutOf := func(inputs ...reading.Input) (*reading.Snapshot, error) {
 		ctx, cancel := context.WithTimeout(ctx, inputTimeout)
 		defer cancel()
-		return v.Reader.LayoutOf(ctx, inputs)
+		return v.Reader.SnapshotOf(ctx, inputs)
 	}
 	if !probe {
 		if l, err = layoutOf(inputs...); err == nil {
@@ -163,7 +163,7 @@ func (v *Viewer) chooseTick(ctx context.Context, probe bool) (l *reading.Layout,
 
 // unchangedSince returns a function that reports whether inputs have the same rows at a layout's tick as in an earlier frame. It asks about each
 // input once. Any change of the catalog counts as a change, because some, such as TRUNCATE, alter rows without a record.
-func (v *Viewer) unchangedSince(ctx context.Context, l *reading.Layout, prev *Frame) func([]reading.Input) bool {
+func (v *Viewer) unchangedSince(ctx context.Context, l *reading.Snapshot, prev *Frame) func([]reading.Input) bool {
 	known := map[reading.Input]bool{}
 	return func(inputs []reading.Input) bool {
 		return prev.index == v.plans.index && !slices.ContainsFunc(inputs, func(in reading.Input) bool {
@@ -180,14 +180,14 @@ func (v *Viewer) unchangedSince(ctx context.Context, l *reading.Layout, prev *Fr
 }
 
 // measure evaluates a panel into a result, with its cost.
-func (v *Viewer) measure(ctx context.Context, p *planned, l *reading.Layout, r *Result) {
+func (v *Viewer) measure(ctx context.Context, p *planned, l *reading.Snapshot, r *Result) {
 	stop := v.Hub.meter.start()
 	defer func() { r.cost = stop() }()
 	r.Data, r.Err = v.run(ctx, p, *l)
 }
 
 // run evaluates a panel. The layout is a copy, because a query modifies it.
-func (v *Viewer) run(ctx context.Context, p *planned, l reading.Layout) ([]byte, error) {
+func (v *Viewer) run(ctx context.Context, p *planned, l reading.Snapshot) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(v.Reader.LimitMemory(ctx), panelTimeout, errPanelTimeout)
 	defer cancel()
 	if p.plan.ReadsSystem() {
@@ -216,7 +216,7 @@ func (v *Viewer) run(ctx context.Context, p *planned, l reading.Layout) ([]byte,
 }
 
 // warnings returns those that a client would receive for the query of a panel that has run at a layout.
-func (v *Viewer) warnings(p *planned, l *reading.Layout) []string {
+func (v *Viewer) warnings(p *planned, l *reading.Snapshot) []string {
 	for _, in := range p.inputs {
 		if text := v.Catalog.Snapshot().IncompleteWarning(in.Object); text != "" {
 			return append(l.Warnings(), text)

@@ -173,8 +173,8 @@ func (ex *Executor) awaitChanges(ctx context.Context, c *catalogcache.Snapshot, 
 	ctx, cancel := retry.WithinDeadline(ctx, ex.Tx.Timeout())
 	defer cancel()
 	in := reading.Input{Object: stream.ChangelogOf, View: true, Name: c.NameOf(stream.ChangelogOf)}
-	var l *reading.Layout
-	if err := ex.Tx.Outside(func() (err error) { l, err = ex.Reader.LayoutOf(ctx, []reading.Input{in}); return err }); err != nil {
+	var l *reading.Snapshot
+	if err := ex.Tx.Outside(func() (err error) { l, err = ex.Reader.SnapshotOf(ctx, []reading.Input{in}); return err }); err != nil {
 		return err
 	}
 	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {

@@ -150,7 +150,7 @@ func (ex *Executor) explainMerge(ctx context.Context, st *syntax.Merge) (lines [
 // explainRun runs a query for EXPLAIN ANALYZE, and fills in run. If policies filter its input, the counts of its operators would include hidden rows.
 func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, run *explain.Run) ([]string, error) {
 	began := time.Now()
-	l, err := ex.reader.QueryLayout(ctx, p)
+	l, err := ex.reader.QuerySnapshot(ctx, p)
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func write(bound *lineage.Statement, at *snapshot, columns record.Schema, out re
 }
 
 // bind checks a statement, and chooses a tick at which all its relations can be read.
-func (ex *Executor) bind(ctx context.Context, st *syntax.Trace) (*lineage.Statement, *reading.Layout, error) {
+func (ex *Executor) bind(ctx context.Context, st *syntax.Trace) (*lineage.Statement, *reading.Snapshot, error) {
 	bound, err := resolve.Plan(ctx, ex.Names, func(c sql.Catalog) (*lineage.Statement, error) { return lineage.Bind(st, c) })
 	if err != nil {
 		return nil, nil, err
@@ -105,7 +105,7 @@ func (ex *Executor) bind(ctx context.Context, st *syntax.Trace) (*lineage.Statem
 			}
 		}
 	}
-	layout, err := ex.Reader.LayoutOf(ctx, inputs)
+	layout, err := ex.Reader.SnapshotOf(ctx, inputs)
 	return bound, layout, err
 }
 
@@ -113,7 +113,7 @@ func (ex *Executor) bind(ctx context.Context, st *syntax.Trace) (*lineage.Statem
 type snapshot struct {
 	*Executor
 	ctx    context.Context
-	layout *reading.Layout
+	layout *reading.Snapshot
 	losses map[uint64][]string // by view
 	late   map[uint64]bool     // the results of JoinDropsLate, by view
 }

@@ -46,11 +46,11 @@ func (wr *Writer) CheckBatch(ctx context.Context, stream *millracev1.Stream, raw
 	if err != nil {
 		return err
 	}
-	l, err := wr.reader.Layout(ctx, p)
+	snap, err := wr.reader.Snapshot(ctx, p)
 	if err != nil {
 		return err
 	}
-	return wr.checkPolicies(ctx, check, l, rows, nil)
+	return wr.checkPolicies(ctx, check, snap, rows, nil)
 }
 
 // distinctRows decodes a batch as its readers will, and returns one row for each combination of values in some columns. The other columns are NULL.

@@ -29,7 +29,7 @@ func (rd *Reader) queryAccess(p *plan.Plan, retries bool) keyAccess {
 }
 
 // keyAccess returns that of the statement's first attempt.
-func (c *changer) keyAccess() keyAccess {
+func (c *changeStatement) keyAccess() keyAccess {
 	ch := c.ch
 	inserts := c.given == nil && len(reading.InputsOf(ch.Plan)) == 0 // it looks up the keys of its rows
 	// Only an ordinary snapshot provides functions such as nextval.

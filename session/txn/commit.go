@@ -117,7 +117,7 @@ func addChanges(set *commitSet, tables []*tableCommit, streams []*streamChanges)
 
 // tableCommit is a transaction's changes of one table.
 type tableCommit struct {
-	*changer
+	*changeStatement
 	checked *keyRules // the constraints that the rows were checked against
 	rows    []*changedRow
 	since   ids.Tick // the newest tick at which the rows are known to be unchanged
@@ -130,7 +130,7 @@ func (wr *Writer) newTableCommit(t *tableChanges, tick ids.Tick) (*tableCommit, 
 	if err := checkSameColumns(wr.catalog.Snapshot(), table); err != nil {
 		return nil, err
 	}
-	c := &tableCommit{changer: newChanger(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), checked: t.rules, since: tick}
+	c := &tableCommit{changeStatement: newChangeStatement(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), checked: t.rules, since: tick}
 	for _, r := range t.rows {
 		if r.value != nil || r.stored { // otherwise it was inserted and deleted again
 			c.rows = append(c.rows, r)
@@ -155,11 +155,11 @@ func (c *tableCommit) check(ctx context.Context) error {
 	if err := c.wr.reader.CatchUp(ctx); err != nil {
 		return err
 	}
-	l, err := c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.tablePlan(), purpose: forConflict})
+	snap, err := c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.tablePlan(), purpose: forConflict})
 	if err != nil {
 		return err
 	}
-	now, err := c.wr.catalog.Covering(ctx, l.Tick) // the conflict may be a change of the definition
+	now, err := c.wr.catalog.Covering(ctx, snap.Tick) // the conflict may be a change of the definition
 	if err != nil {
 		return err
 	}
@@ -170,23 +170,23 @@ func (c *tableCommit) check(ctx context.Context) error {
 		return errOtherRules
 	}
 	for part := range slices.Chunk(c.rows, reading.MaxKeysPerRead) {
-		if err := c.checkRows(ctx, l, part); err != nil {
+		if err := c.checkRows(ctx, snap, part); err != nil {
 			return err
 		}
-		if err := c.checkEarlierReads(ctx, l, part); err != nil {
+		if err := c.checkEarlierReads(ctx, snap, part); err != nil {
 			return err
 		}
 	}
-	c.since = l.Tick
+	c.since = snap.Tick
 	return nil
 }
 
-func (c *tableCommit) checkRows(ctx context.Context, l *reading.Layout, changes []*changedRow) error {
+func (c *tableCommit) checkRows(ctx context.Context, snap *reading.Snapshot, changes []*changedRow) error {
 	keys, rows, err := c.keysOf(changes)
 	if err != nil {
 		return err
 	}
-	found, err := c.existing(ctx, l, rows, keys, true)
+	found, err := c.existing(ctx, snap, rows, keys, true)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type compiledStatement struct {
 	template *plancache.Template
 	key      keyAccess
 	lookup   *reading.Lookup
-	change   *changer // is copied for each execution; nil for a query
+	change   *changeStatement // is copied for each execution; nil for a query
 }
 
 // templateOf returns the template of a statement with parameters, or nil. It checks the catalog and the privileges, and leaves reporting a denial
@@ -69,7 +69,7 @@ func (rd *Reader) compile(t *plancache.Template) *compiledStatement {
 	s := &compiledStatement{template: t}
 	if t.Change() == nil {
 		s.key = rd.queryAccess(t.Plan(), true)
-	} else if s.change = newChanger(rd.writer, t.Change()); s.change.prepare() == nil {
+	} else if s.change = newChangeStatement(rd.writer, t.Change()); s.change.prepare() == nil {
 		s.key = s.change.keyAccess()
 	}
 	if !s.key.confirmable {
@@ -90,17 +90,17 @@ func (rd *Reader) release(s *compiledStatement) {
 
 // readCompiled returns the snapshot and the result of the statement's lookup, which is nil if it has no row. If the snapshot is nil, the statement must
 // be planned, and err may say why.
-func (rd *Reader) readCompiled(ctx context.Context, s *compiledStatement, st syntax.Statement, purpose readPurpose) (*reading.Layout, *record.Delta, error) {
-	l, err := rd.chooseSnapshot(ctx, snapshotRequest{purpose: purpose, key: s.key})
-	if l == nil {
+func (rd *Reader) readCompiled(ctx context.Context, s *compiledStatement, st syntax.Statement, purpose readPurpose) (*reading.Snapshot, *record.Delta, error) {
+	snap, err := rd.chooseSnapshot(ctx, snapshotRequest{purpose: purpose, key: s.key})
+	if snap == nil {
 		return nil, nil, err
 	}
 	values := syntax.ValuesOf(st)
-	row, err := rd.engine.gateway.RunLookup(ctx, s.lookup, s.template.FirstKey(values), values, l)
+	row, err := rd.engine.gateway.RunLookup(ctx, s.lookup, s.template.FirstKey(values), values, snap)
 	if err != nil {
 		return nil, nil, err
 	}
-	return l, row, nil
+	return snap, row, nil
 }
 
 // queryCompiled runs a query outside a transaction. If the tag is empty, nothing has been sent, and err is as in readCompiled.
@@ -110,12 +110,12 @@ func (rd *Reader) queryCompiled(ctx context.Context, st *syntax.Select, out resu
 		return "", nil
 	}
 	defer rd.release(s)
-	l, row, err := rd.readCompiled(ctx, s, st, forClient)
-	if l == nil {
+	snap, row, err := rd.readCompiled(ctx, s, st, forClient)
+	if snap == nil {
 		return "", err
 	}
 	p := s.template.Plan()
-	rd.Seen, tag = max(rd.Seen, l.Tick), "SELECT 0"
+	rd.Seen, tag = max(rd.Seen, snap.Tick), "SELECT 0"
 	result.SendOrigins(out, p.Origins)
 	if err = out.Schema(p.Output); err == nil && row != nil {
 		tag, err = "SELECT 1", out.Rows(reading.Scaled(p.Output, row))
@@ -127,7 +127,7 @@ func (rd *Reader) queryCompiled(ctx context.Context, st *syntax.Select, out resu
 }
 
 // changeCompiled runs an UPDATE or DELETE. If both results are nil, nothing has happened, and the statement must be planned.
-func (wr *Writer) changeCompiled(ctx context.Context, st syntax.Statement, memory *reading.Holding) (*changer, error) {
+func (wr *Writer) changeCompiled(ctx context.Context, st syntax.Statement, memory *reading.Holding) (*changeStatement, error) {
 	rd := wr.reader
 	if _, inserts := st.(*syntax.Insert); inserts || rd.changed.hot() { // the attempt would probably fail
 		return nil, nil
@@ -148,16 +148,16 @@ func (wr *Writer) changeCompiled(ctx context.Context, st syntax.Statement, memor
 	if wr.tc.tx.status == txOpen {
 		purpose, finish = forStatement, c.bufferRow
 	}
-	l, row, _ := rd.readCompiled(ctx, s, st, purpose)
+	snap, row, _ := rd.readCompiled(ctx, s, st, purpose)
 	switch {
-	case l == nil:
+	case snap == nil:
 		return nil, nil
 	case row == nil:
 		row = record.NewDelta(c.ch.Plan.Output, 0)
 	case memory.Add(row.Bytes()) != nil:
 		return nil, nil
 	}
-	if done, err := finish(ctx, l, row); !done {
+	if done, err := finish(ctx, snap, row); !done {
 		return nil, err
 	}
 	rd.changed.endStatement()
@@ -165,12 +165,12 @@ func (wr *Writer) changeCompiled(ctx context.Context, st syntax.Statement, memor
 }
 
 // commitRow commits the change of a row outside a transaction.
-func (c *changer) commitRow(ctx context.Context, l *reading.Layout, row *record.Delta) (done bool, err error) {
-	writes, err := c.changes(ctx, l, row)
+func (c *changeStatement) commitRow(ctx context.Context, snap *reading.Snapshot, row *record.Delta) (done bool, err error) {
+	writes, err := c.changes(ctx, snap, row)
 	if err != nil {
 		return false, nil
 	}
-	conflict, err := c.commit(ctx, writes, l.Tick)
+	conflict, err := c.commit(ctx, writes, snap.Tick)
 	if errors.Is(err, errOtherRules) {
 		return false, nil
 	}
@@ -178,12 +178,12 @@ func (c *changer) commitRow(ctx context.Context, l *reading.Layout, row *record.
 }
 
 // bufferRow adds the change of a row to the open transaction.
-func (c *changer) bufferRow(ctx context.Context, l *reading.Layout, row *record.Delta) (done bool, err error) {
+func (c *changeStatement) bufferRow(ctx context.Context, snap *reading.Snapshot, row *record.Delta) (done bool, err error) {
 	c.own = &ownWrites{of: c.wr.tc.tx.changes.of(c.ch.Table.ID)}
-	writes, err := c.changes(ctx, l, row)
+	writes, err := c.changes(ctx, snap, row)
 	if !c.confirms(writes, err) {
 		return false, nil
 	}
-	err = c.buffer(ctx, l, writes)
+	err = c.buffer(ctx, snap, writes)
 	return err == nil, err
 }

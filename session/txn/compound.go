@@ -29,12 +29,12 @@ func (t *transaction) visible() *changeSet {
 	return t.changes
 }
 
-// latest returns the layout for uniqueness checks, which must also see the running statement's changes: a key that it has deleted is free.
-func (tc *Controller) latest(l *reading.Layout) *reading.Layout {
+// latest returns the snapshot for uniqueness checks, which must also see the running statement's changes: a key that it has deleted is free.
+func (tc *Controller) latest(snap *reading.Snapshot) *reading.Snapshot {
 	if tc.tx.compound == nil {
-		return l
+		return snap
 	}
-	now := *l
+	now := *snap
 	now.Own = tc.tx.changes
 	return &now
 }

@@ -148,7 +148,7 @@ func (k *constraintChecker) actOn(ctx context.Context, child *keyRules, p parent
 		}
 		rows = &record.Delta{N: was.N, Cols: append(was.Cols[:n:n], become.Cols...)}
 	} else if k.wr.OnCascade != nil {
-		if err := k.wr.OnCascade(child.table, k.l.Tick, rows); err != nil {
+		if err := k.wr.OnCascade(child.table, k.snap.Tick, rows); err != nil {
 			return err
 		}
 	}
@@ -157,7 +157,7 @@ func (k *constraintChecker) actOn(ctx context.Context, child *keyRules, p parent
 
 // change applies the change of a referential action.
 func (k *constraintChecker) change(ctx context.Context, rules *keyRules, ch *dml.Change, rows *record.Delta) error {
-	c := newChanger(k.wr, ch)
+	c := newChangeStatement(k.wr, ch)
 	if err := c.prepare(); err != nil {
 		return err
 	}
@@ -169,9 +169,9 @@ func (k *constraintChecker) change(ctx context.Context, rules *keyRules, ch *dml
 		rows = &record.Delta{N: rows.N, Cols: append(rows.Cols[:n:n], become.Cols...)}
 	}
 	c.own = &ownWrites{of: k.changes.of(rules.table.ID), rules: rules}
-	l := *k.l
-	l.Own = k.changes
-	if _, err := c.changes(ctx, &l, rows); err != nil {
+	snap := *k.snap
+	snap.Own = k.changes
+	if _, err := c.changes(ctx, &snap, rows); err != nil {
 		return err
 	}
 	if err := k.wr.mergeInto(k.changes, rules.table, c.own); err != nil {
@@ -198,7 +198,7 @@ func (k *constraintChecker) defaultOf(ctx context.Context, table *sql.Object, co
 		return nil, err
 	}
 	out := record.NewColumn(table.Columns[column].Type, 1)
-	err = k.wr.engine.gateway.Query(ctx, p, k.l, func(d *record.Delta) error {
+	err = k.wr.engine.gateway.Query(ctx, p, k.snap, func(d *record.Delta) error {
 		if d.N > 0 {
 			out.AppendFrom(&d.Cols[column], 0)
 		}

@@ -72,30 +72,30 @@ func (k *keyClaims) row(e *keyEvent) {
 }
 
 // evaluateIn evaluates the statement on top of changes, and collects its rows in c.own.
-func (c *changer) evaluateIn(ctx context.Context, l *reading.Layout, changes *changeSet) (map[ids.PartitionID]*write, error) {
+func (c *changeStatement) evaluateIn(ctx context.Context, snap *reading.Snapshot, changes *changeSet) (map[ids.PartitionID]*write, error) {
 	c.own = &ownWrites{of: changes.of(c.ch.Table.ID), rules: c.rules}
-	return c.evaluate(ctx, l)
+	return c.evaluate(ctx, snap)
 }
 
 // evaluateAutocommit is evaluate outside of a transaction.
-func (c *changer) evaluateAutocommit(ctx context.Context, l *reading.Layout) (map[ids.PartitionID]*write, error) {
+func (c *changeStatement) evaluateAutocommit(ctx context.Context, snap *reading.Snapshot) (map[ids.PartitionID]*write, error) {
 	if c.rules == nil {
-		return c.evaluate(ctx, l)
+		return c.evaluate(ctx, snap)
 	}
 	c.keyed = &changeSet{}
-	writes, err := c.evaluateIn(ctx, l, c.keyed)
+	writes, err := c.evaluateIn(ctx, snap, c.keyed)
 	if err == nil {
-		err = c.keep(ctx, l, c.keyed)
+		err = c.keep(ctx, snap, c.keyed)
 	}
 	return writes, err
 }
 
 // keep merges the result of evaluateIn into changes, and enforces the constraints.
-func (c *changer) keep(ctx context.Context, l *reading.Layout, changes *changeSet) error {
+func (c *changeStatement) keep(ctx context.Context, snap *reading.Snapshot, changes *changeSet) error {
 	if err := c.wr.mergeInto(changes, c.ch.Table, c.own); err != nil || c.rules == nil {
 		return err
 	}
-	k, err := c.wr.newChecker(l, changes, c.rules)
+	k, err := c.wr.newChecker(snap, changes, c.rules)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (c *changer) keep(ctx context.Context, l *reading.Layout, changes *changeSe
 }
 
 // appendKeyed is append for a table with UNIQUE or foreign key constraints. It includes the changes of referential actions.
-func (c *changer) appendKeyed(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
+func (c *changeStatement) appendKeyed(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
 	set := c.wr.engine.newCommitSet()
 	for _, t := range c.keyed.tables {
 		for _, r := range t.rows {
@@ -147,7 +147,7 @@ func (wr *Writer) recheckConstraints(ctx context.Context, changes *changeSet) (i
 	}
 	k.final = true
 	k.addAllChanges()
-	return k.l.Tick, k.check(ctx)
+	return k.snap.Tick, k.check(ctx)
 }
 
 // addAllChanges schedules the net change of every row for checking.
@@ -172,9 +172,9 @@ func (wr *Writer) freshChecker(ctx context.Context, changes *changeSet) (k *cons
 			if err := wr.reader.CatchUp(ctx); err != nil {
 				return err
 			}
-			l, err := wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: scanOf(t.table), purpose: forCommit})
+			snap, err := wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: scanOf(t.table), purpose: forCommit})
 			if err == nil {
-				k, err = wr.newChecker(l, changes, nil)
+				k, err = wr.newChecker(snap, changes, nil)
 			}
 			return err
 		})

@@ -20,10 +20,10 @@ import (
 type constraintChecker struct {
 	wr            *Writer
 	c             *catalogcache.Snapshot
-	l             *reading.Layout
+	snap          *reading.Snapshot
 	changes       *changeSet
 	rules         map[uint64]*keyRules // by the log of the table
-	readers       map[uint64]*changer
+	readers       map[uint64]*changeStatement
 	inTransaction bool       // deferred constraints wait for COMMIT
 	final         bool       // this is the check at COMMIT, after all referential actions
 	events        []keyEvent // changed rows whose referential actions have not run yet
@@ -32,13 +32,13 @@ type constraintChecker struct {
 
 // newChecker fails with errOtherRules unless the changes and the running statement, whose rules may be nil, have the current constraints. The
 // numbers of facts are only valid within one version of them.
-func (wr *Writer) newChecker(l *reading.Layout, changes *changeSet, statement *keyRules) (*constraintChecker, error) {
-	c, stored := wr.catalog.Snapshot(), *l
+func (wr *Writer) newChecker(snap *reading.Snapshot, changes *changeSet, statement *keyRules) (*constraintChecker, error) {
+	c, stored := wr.catalog.Snapshot(), *snap
 	if !changes.hasCurrentRules(c) || statement != nil && !statement.isCurrent(c, statement.table) {
 		return nil, errOtherRules
 	}
 	stored.Own = nil
-	return &constraintChecker{wr: wr, c: c, l: &stored, changes: changes, rules: map[uint64]*keyRules{}, readers: map[uint64]*changer{}}, nil
+	return &constraintChecker{wr: wr, c: c, snap: &stored, changes: changes, rules: map[uint64]*keyRules{}, readers: map[uint64]*changeStatement{}}, nil
 }
 
 func (k *constraintChecker) rulesOf(log uint64) (*keyRules, error) {
@@ -50,7 +50,7 @@ func (k *constraintChecker) rulesOf(log uint64) (*keyRules, error) {
 		return nil, err
 	}
 	rows := k.c.Views[ids.StreamID(table.ID)]
-	if rows.SwapIndex != 0 && k.l.Tick < ids.Tick(rows.CreatedTick) {
+	if rows.SwapIndex != 0 && k.snap.Tick < ids.Tick(rows.CreatedTick) {
 		return nil, reading.ReplacedInTransaction(table.Name)
 	}
 	if err := k.changes.checkSameRows(rows); err != nil {
@@ -64,12 +64,12 @@ func (k *constraintChecker) rulesOf(log uint64) (*keyRules, error) {
 	return r, nil
 }
 
-// reader returns a changer that looks up a table's rows by primary key.
-func (k *constraintChecker) reader(table *sql.Object) (*changer, error) {
+// reader returns a changeStatement that looks up a table's rows by primary key.
+func (k *constraintChecker) reader(table *sql.Object) (*changeStatement, error) {
 	if c := k.readers[table.ID]; c != nil {
 		return c, nil
 	}
-	c := newChanger(k.wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate})
+	c := newChangeStatement(k.wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate})
 	k.readers[table.ID] = c
 	return c, c.prepare()
 }
@@ -119,7 +119,7 @@ func (k *constraintChecker) holders(ctx context.Context, r *keyRules, fact int, 
 }
 
 // stored reads a superset of the stored rows with the values: by primary key, by an index, or by a full scan.
-func (k *constraintChecker) stored(ctx context.Context, reader *changer, r *keyRules, fact int, values []string, check func(*record.Delta) error) error {
+func (k *constraintChecker) stored(ctx context.Context, reader *changeStatement, r *keyRules, fact int, values []string, check func(*record.Delta) error) error {
 	columns := r.facts[fact]
 	if sameSet(columns, reader.key) {
 		rows := record.NewDelta(r.table.Columns, len(values))
@@ -128,7 +128,7 @@ func (k *constraintChecker) stored(ctx context.Context, reader *changer, r *keyR
 			r.appendRow(rows, fact, v)
 			keys[i] = reader.keyOf(rows, i)
 		}
-		found, err := reader.existing(ctx, k.l, rows, keys, true)
+		found, err := reader.existing(ctx, k.snap, rows, keys, true)
 		if err != nil || len(found.At) == 0 {
 			return err
 		}
@@ -144,7 +144,7 @@ func (k *constraintChecker) stored(ctx context.Context, reader *changer, r *keyR
 		{Ops: ops, Exchange: &plan.Exchange{Key: []int{}, Gather: true}},
 		{Ops: []plan.Op{{Kind: plan.OpInput, Schema: schema, Input: &plan.Input{}}}},
 	}}
-	return k.wr.engine.gateway.Query(ctx, p, k.l, check)
+	return k.wr.engine.gateway.Query(ctx, p, k.snap, check)
 }
 
 func sameSet(a, b []int) bool {

@@ -75,12 +75,12 @@ func (t *CopyTarget) bind(ctx context.Context) error {
 		}
 	}
 	t.object, t.stream, t.all = o, o.Stream, catalogcache.SchemaOf(o.Stream.Columns)
-	l, err := t.wr.reader.Layout(ctx, p)
+	snap, err := t.wr.reader.Snapshot(ctx, p)
 	if err != nil {
 		return err
 	}
 	t.defaults = record.NewDelta(p.Output, 1)
-	return t.wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {
+	return t.wr.engine.gateway.Query(ctx, p, snap, func(d *record.Delta) error {
 		t.defaults.AppendRow(d, 0, 1)
 		return nil
 	})
@@ -98,12 +98,12 @@ func (t *CopyTarget) number(ctx context.Context, rows *record.Delta) error {
 	if err != nil || p == nil {
 		return err
 	}
-	l, err := t.wr.reader.Layout(ctx, p)
+	snap, err := t.wr.reader.Snapshot(ctx, p)
 	if err != nil {
 		return err
 	}
 	numbers := record.NewDelta(p.Output, rows.N)
-	err = t.wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {
+	err = t.wr.engine.gateway.Query(ctx, p, snap, func(d *record.Delta) error {
 		for i := range d.N {
 			numbers.AppendRow(d, i, 1)
 		}

@@ -42,7 +42,7 @@ func (wr *Writer) Change(ctx context.Context, st syntax.Statement, out result.Ou
 }
 
 // runChange executes a change over the rows of its plan, or over the given rows.
-func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Change, error), given *record.Delta, memory *reading.Holding) (*changer, error) {
+func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Change, error), given *record.Delta, memory *reading.Holding) (*changeStatement, error) {
 	ch, err := resolve.Plan(ctx, wr.names, plan)
 	if err != nil {
 		return nil, err
@@ -55,7 +55,7 @@ func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Ch
 	}
 	limited, cancel := retry.WithinDeadline(ctx, wr.engine.limits.StatementTimeout)
 	defer cancel()
-	c := newChanger(wr, ch)
+	c := newChangeStatement(wr, ch)
 	c.plan, c.copied, c.given, c.seed = plan, given, given, newSeed()
 	wr.drawn = &statementNumbers{at: map[uint64]int{}}
 	defer func() { wr.drawn = nil }()
@@ -72,12 +72,12 @@ func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Ch
 	return c, err
 }
 
-func newChanger(wr *Writer, ch *dml.Change) *changer {
-	return &changer{wr: wr, ch: ch, scratch: make([]byte, 0, 128), returned: returnedRows{ch: ch}, partitions: wr.catalog.Snapshot().PartitionsOf(ch.Table.Stream)}
+func newChangeStatement(wr *Writer, ch *dml.Change) *changeStatement {
+	return &changeStatement{wr: wr, ch: ch, scratch: make([]byte, 0, 128), returned: returnedRows{ch: ch}, partitions: wr.catalog.Snapshot().PartitionsOf(ch.Table.Stream)}
 }
 
 // takeTurn waits until no other statement on this node is retrying a change of the table.
-func (c *changer) takeTurn(ctx context.Context) (done func(), err error) {
+func (c *changeStatement) takeTurn(ctx context.Context) (done func(), err error) {
 	w := c.wr.engine.tables.writer(ids.StreamID(c.ch.Table.Stream.Id))
 	select {
 	case <-w.turn:
@@ -127,8 +127,8 @@ func sameLayout(a, b *millracev1.Stream) bool {
 	return true
 }
 
-// changer executes one statement.
-type changer struct {
+// changeStatement executes one INSERT, UPDATE or DELETE on a table.
+type changeStatement struct {
 	wr         *Writer
 	plan       func(sql.Catalog) (*dml.Change, error)
 	ch         *dml.Change
@@ -157,7 +157,7 @@ type changer struct {
 }
 
 // replan plans the statement again after a concurrent ALTER.
-func (c *changer) replan(ctx context.Context) error {
+func (c *changeStatement) replan(ctx context.Context) error {
 	if err := c.wr.catalog.Sync(ctx); err != nil {
 		return err
 	}
@@ -171,7 +171,7 @@ func (c *changer) replan(ctx context.Context) error {
 	return c.prepare()
 }
 
-func (c *changer) prepare() (err error) {
+func (c *changeStatement) prepare() (err error) {
 	c.key = reading.PrimaryKeyOf(c.ch.Table)
 	c.rules = rulesOf(c.wr.catalog.Snapshot(), c.ch.Table)
 	if c.checks, err = rowChecks(c.ch.Table); err != nil {
@@ -201,7 +201,7 @@ func (e *tableEncoder) of(table *sql.Object) (*formats.Encoder, error) {
 	return e.enc, nil
 }
 
-func (c *changer) tag() string {
+func (c *changeStatement) tag() string {
 	switch {
 	case c.ch.Truncate:
 		return "TRUNCATE TABLE"
@@ -231,7 +231,7 @@ var errOtherRules = fault.SQL(fault.Conflict, "40001", "the constraints of a tab
 
 // commit commits the changes if the table's columns and constraints are unchanged. They either commit before a job fills a new column or validates
 // a new constraint, or are computed with it.
-func (c *changer) commit(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
+func (c *changeStatement) commit(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
 	now, err := c.wr.catalog.Covering(ctx, tick) // the primaries accept the rows unless the definition has changed after tick
 	if err != nil {
 		return false, err
@@ -248,7 +248,7 @@ func (c *changer) commit(ctx context.Context, writes map[ids.PartitionID]*write,
 
 // confirms reports whether a successful commit validates everything that the statement has read: all inserted keys are new, or the one row that its
 // condition selects exists.
-func (c *changer) confirms(writes map[ids.PartitionID]*write, err error) bool {
+func (c *changeStatement) confirms(writes map[ids.PartitionID]*write, err error) bool {
 	if err != nil {
 		return false
 	}
@@ -270,7 +270,7 @@ func (c *changer) confirms(writes map[ids.PartitionID]*write, err error) bool {
 }
 
 // fixesKey reports whether the statement's condition fixes the whole primary key.
-func (c *changer) fixesKey() bool {
+func (c *changeStatement) fixesKey() bool {
 	for i := range c.ch.Plan.Stages {
 		for j := range c.ch.Plan.Stages[i].Ops {
 			if s := c.ch.Plan.Stages[i].Ops[j].Scan; s != nil && s.Object == c.ch.Table.ID {
@@ -282,7 +282,7 @@ func (c *changer) fixesKey() bool {
 }
 
 // readPlan returns a plan with all inputs of the statement: its query and the table.
-func (c *changer) readPlan() *plan.Plan {
+func (c *changeStatement) readPlan() *plan.Plan {
 	p := *c.ch.Plan
 	p.Stages = append(p.Stages[:len(p.Stages):len(p.Stages)], c.tablePlan().Stages...)
 	if u := c.ch.Conflict; u != nil && u.Reads != nil {
@@ -292,7 +292,7 @@ func (c *changer) readPlan() *plan.Plan {
 }
 
 // tablePlan returns a plan that scans the table.
-func (c *changer) tablePlan() *plan.Plan {
+func (c *changeStatement) tablePlan() *plan.Plan {
 	return scanOf(c.ch.Table)
 }
 
@@ -300,7 +300,7 @@ func scanOf(table *sql.Object) *plan.Plan {
 	return &plan.Plan{Stages: []plan.Stage{{Ops: []plan.Op{{Kind: plan.OpScan, Scan: tableScan(table)}}}}}
 }
 
-func (c *changer) tableScan() *plan.Scan { return tableScan(c.ch.Table) }
+func (c *changeStatement) tableScan() *plan.Scan { return tableScan(c.ch.Table) }
 
 func tableScan(table *sql.Object) *plan.Scan {
 	scan := &plan.Scan{Kind: plan.ScanView, Object: table.ID, Name: table.Name}
@@ -310,23 +310,23 @@ func tableScan(table *sql.Object) *plan.Scan {
 	return scan
 }
 
-// existing looks up the stored rows with the keys of rows at l's tick. whole selects all columns instead of only the key.
-func (c *changer) existing(ctx context.Context, l *reading.Layout, rows *record.Delta, keys [][]byte, whole bool) (*reading.KeyedRows, error) {
-	return c.wr.engine.gateway.ReadKeys(ctx, c.wr.tc.latest(l), reading.KeyLookup{Table: c.ch.Table, Key: c.key, Rows: rows, Records: keys, Whole: whole})
+// existing looks up the stored rows with the keys of rows at the snapshot's tick. whole selects all columns instead of only the key.
+func (c *changeStatement) existing(ctx context.Context, snap *reading.Snapshot, rows *record.Delta, keys [][]byte, whole bool) (*reading.KeyedRows, error) {
+	return c.wr.engine.gateway.ReadKeys(ctx, c.wr.tc.latest(snap), reading.KeyLookup{Table: c.ch.Table, Key: c.key, Rows: rows, Records: keys, Whole: whole})
 }
 
-// evaluate computes the statement's records at l's tick.
-func (c *changer) evaluate(ctx context.Context, l *reading.Layout) (map[ids.PartitionID]*write, error) {
+// evaluate computes the statement's records at the snapshot's tick.
+func (c *changeStatement) evaluate(ctx context.Context, snap *reading.Snapshot) (map[ids.PartitionID]*write, error) {
 	if c.given != nil {
 		c.want = int64(c.given.N)
-		return c.inserts(ctx, l, c.given)
+		return c.inserts(ctx, snap, c.given)
 	}
 	c.wr.drawn.rewind()
 	rows := record.NewDelta(c.ch.Plan.Output, 0)
 	memory := c.wr.engine.memory.Begin(ctx)
 	defer memory.End()
 	size := int64(0)
-	err := c.wr.engine.gateway.Query(ctx, c.ch.Plan, l, func(d *record.Delta) error {
+	err := c.wr.engine.gateway.Query(ctx, c.ch.Plan, snap, func(d *record.Delta) error {
 		if size += d.Bytes() + changeOverhead*int64(d.N); size > memory.Limit() && c.allowsBulk() {
 			return errNeedsBulk
 		}
@@ -349,21 +349,21 @@ func (c *changer) evaluate(ctx context.Context, l *reading.Layout) (map[ids.Part
 	}
 	if c.ch.Kind == dml.ChangeInsert {
 		c.want = int64(rows.N)
-		return c.inserts(ctx, l, rows)
+		return c.inserts(ctx, snap, rows)
 	}
-	return c.changes(ctx, l, rows)
+	return c.changes(ctx, snap, rows)
 }
 
 // changes computes the records of UPDATE and DELETE. A row that the query returns more than once is changed once.
-func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.Delta) (map[ids.PartitionID]*write, error) {
+func (c *changeStatement) changes(ctx context.Context, snap *reading.Snapshot, rows *record.Delta) (map[ids.PartitionID]*write, error) {
 	out := map[ids.PartitionID]*write{}
 	var moves []rowMove
 	seen := make(map[string]bool, rows.N)
 	n := len(c.ch.Table.Columns)
-	if err := c.wr.checkPolicies(ctx, c.ch.Existing, l, rows, nil); err != nil {
+	if err := c.wr.checkPolicies(ctx, c.ch.Existing, snap, rows, nil); err != nil {
 		return nil, err
 	}
-	if err := c.wr.checkPolicies(ctx, c.ch.Updated, l, &record.Delta{N: rows.N, Cols: rows.Cols[n:]}, nil); err != nil {
+	if err := c.wr.checkPolicies(ctx, c.ch.Updated, snap, &record.Delta{N: rows.N, Cols: rows.Cols[n:]}, nil); err != nil {
 		return nil, err
 	}
 	was := &record.Delta{N: rows.N, Cols: rows.Cols[:n]}
@@ -403,7 +403,7 @@ func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.D
 		}
 		c.put(w, key, value, was, i, become, i)
 	}
-	return out, c.move(ctx, l, out, moves, seen)
+	return out, c.move(ctx, snap, out, moves, seen)
 }
 
 func writeOf(out map[ids.PartitionID]*write, p ids.PartitionID) *write {
@@ -414,7 +414,7 @@ func writeOf(out map[ids.PartitionID]*write, p ids.PartitionID) *write {
 }
 
 // put records the new value of a key, which is nil for a deletion. The old row is was[wasAt] and the new row is is[isAt]; either may be nil.
-func (c *changer) put(w *write, key, value []byte, was *record.Delta, wasAt int, is *record.Delta, isAt int) {
+func (c *changeStatement) put(w *write, key, value []byte, was *record.Delta, wasAt int, is *record.Delta, isAt int) {
 	if c.own != nil {
 		c.own.put(key, value, was, wasAt, is, isAt)
 		return
@@ -423,7 +423,7 @@ func (c *changer) put(w *write, key, value []byte, was *record.Delta, wasAt int,
 }
 
 // row checks and encodes row i of d, which has the table's columns. at is the row's position in the statement.
-func (c *changer) row(w *write, d *record.Delta, i, at int, replaced int64) ([]byte, error) {
+func (c *changeStatement) row(w *write, d *record.Delta, i, at int, replaced int64) ([]byte, error) {
 	if err := c.check(d, i); err != nil {
 		return nil, err
 	}
@@ -431,7 +431,7 @@ func (c *changer) row(w *write, d *record.Delta, i, at int, replaced int64) ([]b
 }
 
 // checkedRow is row for a row that has passed check.
-func (c *changer) checkedRow(w *write, d *record.Delta, i, at int, replaced int64) (_ []byte, err error) {
+func (c *changeStatement) checkedRow(w *write, d *record.Delta, i, at int, replaced int64) (_ []byte, err error) {
 	c.scratch, err = c.enc.EncodeRow(c.scratch[:0], d, i, c.wr.engine.limits.MaxRecordBytes)
 	if err != nil {
 		return nil, err
@@ -456,7 +456,7 @@ func notNull(table *sql.Object, col int) error {
 }
 
 // duplicate returns the error for a duplicate primary key.
-func (c *changer) duplicate(key string) error {
+func (c *changeStatement) duplicate(key string) error {
 	constraint := c.ch.Table.OwnKeyName()
 	message := fmt.Sprintf("duplicate key value violates unique constraint %q", constraint)
 	return fault.SQL(fault.Exists, "23505", "%s: key %s already exists", message, key).WithReason("DUPLICATE_KEY").
@@ -464,7 +464,7 @@ func (c *changer) duplicate(key string) error {
 }
 
 // keyOf returns the key of the record of row i.
-func (c *changer) keyOf(d *record.Delta, i int) []byte {
+func (c *changeStatement) keyOf(d *record.Delta, i int) []byte {
 	c.keyValues = c.keyValues[:0]
 	for _, col := range c.key {
 		c.keyValues = append(c.keyValues, d.Cols[col].Value(i))
@@ -492,7 +492,7 @@ func KeyText(table *sql.Object, d *record.Delta, i int, key []int) string {
 }
 
 // append commits the changes atomically if no other writer has changed the same rows since tick. again reports such a conflict.
-func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
+func (c *changeStatement) append(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
 	set, parts := c.wr.engine.newCommitSet(), sortedKeys(writes)
 	for _, p := range parts {
 		if err := set.addRows(c.ch.Table.Stream, tick, writes[p].changed); err != nil {
@@ -506,7 +506,7 @@ func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write,
 }
 
 // applySet commits the set and counts the statement's rows. again reports a conflict with a concurrent change.
-func (c *changer) applySet(ctx context.Context, set *commitSet, writes map[ids.PartitionID]*write) (again bool, err error) {
+func (c *changeStatement) applySet(ctx context.Context, set *commitSet, writes map[ids.PartitionID]*write) (again bool, err error) {
 	tick, err := c.wr.apply(ctx, set)
 	if commits.IsConflict(err) {
 		return true, nil

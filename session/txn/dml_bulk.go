@@ -40,7 +40,7 @@ var (
 )
 
 // allowsBulk reports whether the statement can be evaluated in independent batches. A join could return a row in several of them.
-func (c *changer) allowsBulk() bool {
+func (c *changeStatement) allowsBulk() bool {
 	tc := c.wr.tc
 	if c.notBulk || c.ch.PolicyReads != nil || c.ch.Kind == dml.ChangeInsert || c.ch.Returned != nil || tc.InBlock() || tc.DefaultIsolation == Serializable {
 		return false
@@ -56,7 +56,7 @@ func (c *changer) allowsBulk() bool {
 }
 
 // runBulk runs the statement as a bulk transaction. If a row rules that out, it falls back to the ordinary path.
-func (c *changer) runBulk(ctx context.Context) (err error) {
+func (c *changeStatement) runBulk(ctx context.Context) (err error) {
 	drawn := c.wr.drawn
 	c.wr.drawn = nil // recording the results of nextval() for a retry would take memory for each row
 	for attempt := 1; ; attempt++ {
@@ -82,7 +82,7 @@ func (c *changer) runBulk(ctx context.Context) (err error) {
 	return c.run(ctx)
 }
 
-func (c *changer) tryBulk(ctx context.Context) error {
+func (c *changeStatement) tryBulk(ctx context.Context) error {
 	en, rd := c.wr.engine, c.wr.reader
 	bulk, err := en.committer.BeginBulk(ctx, c.bulkLocks())
 	if err != nil {
@@ -92,11 +92,11 @@ func (c *changer) tryBulk(ctx context.Context) error {
 	if err := rd.CatchUp(ctx); err != nil {
 		return err
 	}
-	l, err := rd.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), purpose: forCommit})
+	snap, err := rd.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), purpose: forCommit})
 	if err == nil {
-		w := &bulkWriter{c: c, bulk: bulk, l: l, rows: record.NewDelta(c.ch.Plan.Output, 0)}
+		w := &bulkWriter{c: c, bulk: bulk, snap: snap, rows: record.NewDelta(c.ch.Plan.Output, 0)}
 		c.changed = 0
-		if err = en.gateway.Query(ctx, c.ch.Plan, l, func(d *record.Delta) error { return w.add(ctx, d) }); err == nil {
+		if err = en.gateway.Query(ctx, c.ch.Plan, snap, func(d *record.Delta) error { return w.add(ctx, d) }); err == nil {
 			err = w.flush(ctx)
 		}
 	}
@@ -119,7 +119,7 @@ func (c *changer) tryBulk(ctx context.Context) error {
 }
 
 // bulkLocks returns the logs to lock. A DELETE also locks the referencing tables, so that no reference is added after it has looked for them.
-func (c *changer) bulkLocks() []ids.StreamID {
+func (c *changeStatement) bulkLocks() []ids.StreamID {
 	logs := []ids.StreamID{ids.StreamID(c.ch.Table.Stream.Id)}
 	if c.rules != nil && c.ch.Kind == dml.ChangeDelete {
 		for _, p := range c.rules.parents {
@@ -130,7 +130,7 @@ func (c *changer) bulkLocks() []ids.StreamID {
 }
 
 // commitBulk commits if the table still has the columns and constraints that the changes were computed for.
-func (c *changer) commitBulk(ctx context.Context, bulk *commits.Bulk) (ids.Tick, error) {
+func (c *changeStatement) commitBulk(ctx context.Context, bulk *commits.Bulk) (ids.Tick, error) {
 	if err := c.wr.catalog.Sync(ctx); err != nil { // its batches state no snapshot, so the primaries cannot check the definition
 		return 0, err
 	}
@@ -145,9 +145,9 @@ func (c *changer) commitBulk(ctx context.Context, bulk *commits.Bulk) (ids.Tick,
 
 // bulkWriter turns the rows of a statement's query into batches of a bulk transaction.
 type bulkWriter struct {
-	c     *changer
+	c     *changeStatement
 	bulk  *commits.Bulk
-	l     *reading.Layout
+	snap  *reading.Snapshot
 	rows  *record.Delta // not written yet
 	held  int64         // their estimated size
 	total int64         // the estimated size of all rows so far
@@ -177,7 +177,7 @@ func (w *bulkWriter) flush(ctx context.Context) error {
 	if err := w.checkKeys(); err != nil {
 		return err
 	}
-	if _, err := c.changes(ctx, w.l, w.rows); err != nil {
+	if _, err := c.changes(ctx, w.snap, w.rows); err != nil {
 		return err
 	}
 	if err := w.checkConstraints(ctx); err != nil {
@@ -224,7 +224,7 @@ func (w *bulkWriter) checkConstraints(ctx context.Context) error {
 		}
 		return nil
 	}
-	k, err := c.wr.newChecker(w.l, &changeSet{}, c.rules)
+	k, err := c.wr.newChecker(w.snap, &changeSet{}, c.rules)
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 // conflicts holds the existing rows that conflict with those of an INSERT, under the constraints that ON CONFLICT names.
 type conflicts struct {
-	c       *changer
+	c       *changeStatement
 	rows    *record.Delta
 	keys    [][]byte
 	byKey   *reading.KeyedRows
@@ -23,21 +23,21 @@ type conflicts struct {
 }
 
 // findConflicts looks up the conflicting rows.
-func (c *changer) findConflicts(ctx context.Context, l *reading.Layout, rows *record.Delta, keys [][]byte) (*conflicts, error) {
+func (c *changeStatement) findConflicts(ctx context.Context, snap *reading.Snapshot, rows *record.Delta, keys [][]byte) (*conflicts, error) {
 	f := &conflicts{c: c, rows: rows, keys: keys}
 	if c.ch.Conflict != nil || !ascending(keys) {
 		f.written = make(map[string]bool, rows.N)
 	}
 	var err error
-	if f.byKey, err = c.existing(ctx, l, rows, keys, c.ch.Conflict != nil); err != nil || c.rules == nil || len(c.ch.Arbiters.Uniques) == 0 {
+	if f.byKey, err = c.existing(ctx, snap, rows, keys, c.ch.Conflict != nil); err != nil || c.rules == nil || len(c.ch.Arbiters.Uniques) == 0 {
 		return f, err
 	}
 	f.others, f.byFact, f.taken, f.facts = record.NewDelta(c.ch.Table.Columns, 0), map[factOf]int{}, map[factOf]bool{}, make([]map[int]string, rows.N)
-	changes := writtenBy(l)
+	changes := writtenBy(snap)
 	if changes == nil {
 		changes = &changeSet{}
 	}
-	k, err := c.wr.newChecker(l, changes, c.rules)
+	k, err := c.wr.newChecker(snap, changes, c.rules)
 	if err != nil {
 		return nil, err
 	}

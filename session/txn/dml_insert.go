@@ -16,7 +16,7 @@ import (
 )
 
 // inserts computes the records of INSERT.
-func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.Delta) (map[ids.PartitionID]*write, error) {
+func (c *changeStatement) inserts(ctx context.Context, snap *reading.Snapshot, rows *record.Delta) (map[ids.PartitionID]*write, error) {
 	if len(c.ch.Numbered) > 0 {
 		var err error
 		if rows, err = c.number(ctx, rows); err != nil {
@@ -30,7 +30,7 @@ func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.D
 	}
 	rows, err := generate(c.generated, c.ch.Table.Name, rows)
 	if err == nil {
-		err = c.wr.checkPolicies(ctx, c.ch.Inserted, l, rows, nil)
+		err = c.wr.checkPolicies(ctx, c.ch.Inserted, snap, rows, nil)
 	}
 	if err != nil {
 		return nil, err
@@ -47,11 +47,11 @@ func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.D
 		}
 		keys[i] = c.keyOf(rows, i)
 	}
-	found, err := c.findConflicts(ctx, l, rows, keys)
+	found, err := c.findConflicts(ctx, snap, rows, keys)
 	if err != nil {
 		return nil, err
 	}
-	updates, err := c.updates(ctx, l, found)
+	updates, err := c.updates(ctx, snap, found)
 	if err != nil {
 		return nil, err
 	}
@@ -98,10 +98,10 @@ func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.D
 		}
 		c.put(w, key, value, was, wasAt, from, at)
 	}
-	if err := c.move(ctx, l, out, moves, found.written); err != nil {
+	if err := c.move(ctx, snap, out, moves, found.written); err != nil {
 		return nil, err
 	}
-	return out, c.computeReturning(out, l.Tick)
+	return out, c.computeReturning(out, snap.Tick)
 }
 
 // updatedRows is the result of DO UPDATE for the conflicting rows.
@@ -121,7 +121,7 @@ func (u *updatedRows) row(i int) (*record.Delta, int) {
 }
 
 // updates computes DO UPDATE for the rows that are in conflict.
-func (c *changer) updates(ctx context.Context, l *reading.Layout, found *conflicts) (*updatedRows, error) {
+func (c *changeStatement) updates(ctx context.Context, snap *reading.Snapshot, found *conflicts) (*updatedRows, error) {
 	out := &updatedRows{at: map[int]int{}}
 	if c.ch.Conflict == nil {
 		return out, nil
@@ -141,10 +141,10 @@ func (c *changer) updates(ctx context.Context, l *reading.Layout, found *conflic
 		in.N++
 	}
 	// This comes first, so that the statement's expressions never see a hidden row.
-	if err := c.wr.checkPolicies(ctx, c.ch.Existing, l, &record.Delta{N: in.N, Cols: in.Cols[1:]}, nil); err != nil {
+	if err := c.wr.checkPolicies(ctx, c.ch.Existing, snap, &record.Delta{N: in.N, Cols: in.Cols[1:]}, nil); err != nil {
 		return nil, err
 	}
-	d, err := c.computeUpdates(ctx, l, in)
+	d, err := c.computeUpdates(ctx, snap, in)
 	if err != nil || d == nil {
 		return out, err
 	}
@@ -152,17 +152,17 @@ func (c *changer) updates(ctx context.Context, l *reading.Layout, found *conflic
 	for i := range d.N {
 		out.at[int(d.Cols[0].Ints[i])] = i
 	}
-	return out, c.wr.checkPolicies(ctx, c.ch.Updated, l, out.rows, out.update)
+	return out, c.wr.checkPolicies(ctx, c.ch.Updated, snap, out.rows, out.update)
 }
 
 // conflictQueryBytes is about how much of the conflicting rows one query of a dml.ConflictUpdate gets, whose plan contains them.
 const conflictQueryBytes = 256 << 10
 
 // computeUpdates returns the output of the dml.ConflictUpdate for its input, or nil if that has no rows.
-func (c *changer) computeUpdates(ctx context.Context, l *reading.Layout, in *record.Delta) (*record.Delta, error) {
+func (c *changeStatement) computeUpdates(ctx context.Context, snap *reading.Snapshot, in *record.Delta) (*record.Delta, error) {
 	u := c.ch.Conflict
 	if u.Exprs != nil {
-		return compute(u.Exprs, in, l.Tick)
+		return compute(u.Exprs, in, snap.Tick)
 	}
 	memory := c.wr.engine.memory.Begin(ctx)
 	defer memory.End()
@@ -175,7 +175,7 @@ func (c *changer) computeUpdates(ctx context.Context, l *reading.Layout, in *rec
 		if err != nil {
 			return nil, err
 		}
-		err = c.wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {
+		err = c.wr.engine.gateway.Query(ctx, p, snap, func(d *record.Delta) error {
 			out.AppendAll(&record.Delta{N: d.N, Cols: d.Cols})
 			return memory.Add(d.Bytes())
 		})
@@ -187,7 +187,7 @@ func (c *changer) computeUpdates(ctx context.Context, l *reading.Layout, in *rec
 }
 
 // computeReturning computes RETURNING of the rows that are written.
-func (c *changer) computeReturning(writes map[ids.PartitionID]*write, tick ids.Tick) (err error) {
+func (c *changeStatement) computeReturning(writes map[ids.PartitionID]*write, tick ids.Tick) (err error) {
 	for _, w := range writes {
 		if w.fresh == nil {
 			continue
@@ -257,7 +257,7 @@ func rowChecks(table *sql.Object) (out []*rowCheck, err error) {
 }
 
 // check checks row i of d against NOT NULL and CHECK constraints.
-func (c *changer) check(d *record.Delta, i int) error {
+func (c *changeStatement) check(d *record.Delta, i int) error {
 	for k, col := range c.ch.Table.Stream.Columns {
 		values := &d.Cols[k]
 		if col.NotNull && (values.Null(i) || values.Type == record.JSONB && string(values.At(i)) == "null") { // a record cannot distinguish JSON null from NULL

@@ -23,7 +23,7 @@ type rowMove struct {
 
 // move computes the records of rows whose keys change. A key is free if the same statement moves its row away, as in SET id = id + 1. written has
 // the keys of all rows that the statement changes or inserts.
-func (c *changer) move(ctx context.Context, l *reading.Layout, out map[ids.PartitionID]*write, moves []rowMove, written map[string]bool) error {
+func (c *changeStatement) move(ctx context.Context, snap *reading.Snapshot, out map[ids.PartitionID]*write, moves []rowMove, written map[string]bool) error {
 	if len(moves) == 0 {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (c *changer) move(ctx context.Context, l *reading.Layout, out map[ids.Parti
 			keys = append(keys, m.to)
 		}
 	}
-	known, err := c.existing(ctx, l, unknown, keys, false)
+	known, err := c.existing(ctx, snap, unknown, keys, false)
 	if err != nil {
 		return err
 	}

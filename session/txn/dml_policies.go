@@ -15,7 +15,7 @@ import (
 const policyCheckRows = 1024
 
 // checkPolicies returns the error for the first row that violates a check, which may be nil. If only is not nil, it says which rows count.
-func (wr *Writer) checkPolicies(ctx context.Context, check *dml.PolicyCheck, l *reading.Layout, rows *record.Delta, only []bool) error {
+func (wr *Writer) checkPolicies(ctx context.Context, check *dml.PolicyCheck, snap *reading.Snapshot, rows *record.Delta, only []bool) error {
 	if check == nil || rows == nil {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (wr *Writer) checkPolicies(ctx context.Context, check *dml.PolicyCheck, l *
 			return err
 		}
 		violations := make([]error, len(some))
-		err = wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {
+		err = wr.engine.gateway.Query(ctx, p, snap, func(d *record.Delta) error {
 			for i := range d.N {
 				row, violation := check.Judge(d, i)
 				violations[row] = violation

@@ -29,7 +29,7 @@ const (
 )
 
 // run evaluates and commits the statement, and repeats it until it has finished.
-func (c *changer) run(ctx context.Context) error {
+func (c *changeStatement) run(ctx context.Context) error {
 	leave := func() {}
 	defer func() { leave() }()
 	defer c.wr.reader.changed.endStatement()
@@ -71,7 +71,7 @@ func (c *changer) run(ctx context.Context) error {
 }
 
 // attempt reads at one tick, computes the new rows, and commits them on the condition that the old ones have not changed since.
-func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcome, err error) {
+func (c *changeStatement) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcome, err error) {
 	r := snapshotRequest{plan: c.readPlan(), purpose: forCommit}
 	if a.byKey {
 		r.key = c.keyAccess()
@@ -80,15 +80,15 @@ func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcom
 	if a.failures == 0 && !a.current && c.rules == nil && c.wr.tc.DefaultIsolation != Serializable {
 		r.seen = c.wr.copyFrom
 	}
-	l, err := c.wr.reader.chooseSnapshot(ctx, r)
-	a.byKey = l != nil && l.MustSee != 0
+	snap, err := c.wr.reader.chooseSnapshot(ctx, r)
+	a.byKey = snap != nil && snap.MustSee != 0
 	if reading.IsReplaced(err) {
 		return changeOutdatedPlan, nil
 	} else if err != nil {
 		return changeFinished, err
 	}
 
-	writes, err := c.evaluateAutocommit(ctx, l)
+	writes, err := c.evaluateAutocommit(ctx, snap)
 	switch {
 	case a.byKey && needsOrdinarySnapshot(err):
 		return changeRowChanged, nil
@@ -107,8 +107,8 @@ func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcom
 	if c.counted != nil { // a retry keeps the generated values
 		c.given = c.counted
 	}
-	c.reads = readBy(l)
-	conflict, err := c.commit(ctx, writes, l.Tick)
+	c.reads = readBy(snap)
+	conflict, err := c.commit(ctx, writes, snap.Tick)
 	switch {
 	case errors.Is(err, errOtherRules):
 		return changeOutdatedPlan, nil
@@ -118,7 +118,7 @@ func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcom
 	return changeFinished, err
 }
 
-func (c *changer) pauseAfterConflict(ctx context.Context, failures int) error {
+func (c *changeStatement) pauseAfterConflict(ctx context.Context, failures int) error {
 	c.wr.engine.leader.RequestTick() // it includes the conflicting change
 	if err := retry.Pause(ctx, retry.AfterConflict(failures)); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "table %q: too many concurrent changes of the same rows; retry", c.ch.Table.Name).WithReason("TABLE_BUSY")

@@ -23,7 +23,7 @@ type ownWrites struct {
 	events []keyEvent
 }
 
-// put records the new value of a key; see changer.put.
+// put records the new value of a key; see changeStatement.put.
 func (o *ownWrites) put(key, value []byte, was *record.Delta, wasAt int, is *record.Delta, isAt int) {
 	r := &changedRow{key: string(key), value: value, has: o.rules.of(is, isAt)}
 	if old := o.of.row(r.key); old != nil {
@@ -61,7 +61,7 @@ func (f *fingerprints) of(d *record.Delta, i int) uint64 {
 
 // runInTransactionReplanning is runInTransaction for a table whose rows may be rebuilt concurrently. Only a transaction that has not read yet can
 // continue with the new rows.
-func (c *changer) runInTransactionReplanning(ctx context.Context) error {
+func (c *changeStatement) runInTransactionReplanning(ctx context.Context) error {
 	tx := &c.wr.tc.tx
 	for {
 		err := c.runInTransaction(ctx)
@@ -78,19 +78,19 @@ func (c *changer) runInTransactionReplanning(ctx context.Context) error {
 }
 
 // runInTransaction executes the statement in the open transaction, whose later statements see its changes.
-func (c *changer) runInTransaction(ctx context.Context) error {
+func (c *changeStatement) runInTransaction(ctx context.Context) error {
 	tx := &c.wr.tc.tx
 	picks := tx.tick == 0 || tx.mustSee != 0 // this statement chooses the transaction's tick
 	defer c.wr.reader.changed.endStatement()
 	for key := c.keyAccess(); ; key = (keyAccess{}) { // only the first attempt reads by key
-		l, err := c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), key: key})
+		snap, err := c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), key: key})
 		if err != nil {
 			return err
 		}
-		writes, err := c.evaluateIn(ctx, l, tx.changes)
+		writes, err := c.evaluateIn(ctx, snap, tx.changes)
 		confirmed := c.confirms(writes, err)
 		switch {
-		case l.MustSee != 0:
+		case snap.MustSee != 0:
 			// Neither advancing the tick nor COMMIT validates a row that the statement leaves unchanged.
 			if needsOrdinarySnapshot(err) || err == nil && !confirmed {
 				c.wr.reader.changed.found = reading.RowChanged(err)
@@ -114,23 +114,23 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 			return err
 		}
 		if !confirmed {
-			tx.noteRead(c.ch.Plan, l)
+			tx.noteRead(c.ch.Plan, snap)
 		}
-		return c.buffer(ctx, l, writes)
+		return c.buffer(ctx, snap, writes)
 	}
 }
 
 // buffer adds the changes that the statement has computed at a snapshot to the open transaction.
-func (c *changer) buffer(ctx context.Context, l *reading.Layout, writes map[ids.PartitionID]*write) error {
+func (c *changeStatement) buffer(ctx context.Context, snap *reading.Snapshot, writes map[ids.PartitionID]*write) error {
 	tx := &c.wr.tc.tx
-	tx.adopt(l)
+	tx.adopt(snap)
 	for _, w := range writes {
 		c.changed += w.rows
 		if err := c.returned.add(w.returned); err != nil {
 			return err
 		}
 	}
-	return c.keep(ctx, l, tx.changes)
+	return c.keep(ctx, snap, tx.changes)
 }
 
 // mergeInto adds a statement's changes to changes, which belong to the transaction or to the statement alone.

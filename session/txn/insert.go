@@ -36,11 +36,11 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err := wr.tc.commitBeforeView(ctx, ch.Plan); err != nil {
 		return "", err
 	}
-	l, err := wr.reader.Layout(ctx, withPolicyReads(withReturning(ch), ch))
+	snap, err := wr.reader.Snapshot(ctx, withPolicyReads(withReturning(ch), ch))
 	if err != nil {
 		return "", err
 	}
-	wr.tc.tx.noteRead(ch.Plan, l)
+	wr.tc.tx.noteRead(ch.Plan, snap)
 	enc, err := formats.NewEncoder(ch.Table.Stream)
 	if err != nil {
 		return "", err
@@ -53,9 +53,9 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	var records []*millracev1.Record
 	memory := wr.engine.memory.Begin(ctx)
 	defer memory.End()
-	returned := &returnedRows{ch: ch, tick: l.Tick, memory: memory}
+	returned := &returnedRows{ch: ch, tick: snap.Tick, memory: memory}
 	unchecked := record.NewDelta(ch.Table.Columns, 0)
-	err = wr.engine.gateway.Query(ctx, ch.Plan, l, func(d *record.Delta) error {
+	err = wr.engine.gateway.Query(ctx, ch.Plan, snap, func(d *record.Delta) error {
 		d, err := generate(generated, ch.Table.Name, d)
 		if err == nil && ch.Inserted != nil {
 			err = memory.Add(d.Bytes())
@@ -81,13 +81,13 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 		return returned.inserted(d)
 	})
 	if err == nil {
-		err = wr.checkPolicies(ctx, ch.Inserted, l, unchecked, nil)
+		err = wr.checkPolicies(ctx, ch.Inserted, snap, unchecked, nil)
 	}
 	if err != nil {
 		return "", err
 	}
-	if l.Reads != nil && wr.tc.tx.status == txIdle {
-		if again, err := wr.appendSerialized(ctx, ch.Table.Stream, records, l); again {
+	if snap.Reads != nil && wr.tc.tx.status == txIdle {
+		if again, err := wr.appendSerialized(ctx, ch.Table.Stream, records, snap); again {
 			return wr.Insert(ctx, st, out)
 		} else if err != nil {
 			return "", err

@@ -53,9 +53,9 @@ func (tc *Controller) trackedReads() *readSet {
 
 func newReadSet() *readSet { return &readSet{whole: map[uint64]bool{}, rows: map[rowRead]bool{}} }
 
-// readBy returns the read set of a layout, or nil.
-func readBy(l *reading.Layout) *readSet {
-	r, _ := l.Reads.(*readSet)
+// readBy returns the read set of a snapshot, or nil.
+func readBy(snap *reading.Snapshot) *readSet {
+	r, _ := snap.Reads.(*readSet)
 	return r
 }
 
@@ -133,10 +133,10 @@ func rowClaim(r rowRead) uint64 {
 var errDependencies = fault.SQL(fault.Conflict, "40001", "could not serialize access due to read/write dependencies among transactions; retry the transaction").
 	WithReason("SERIALIZATION_FAILURE")
 
-// appendSerialized appends the records of a serializable INSERT that read at l's tick. again reports a conflict.
-func (wr *Writer) appendSerialized(ctx context.Context, stream *millracev1.Stream, records []*millracev1.Record, l *reading.Layout) (again bool, err error) {
+// appendSerialized appends the records of a serializable INSERT that read at the snapshot's tick. again reports a conflict.
+func (wr *Writer) appendSerialized(ctx context.Context, stream *millracev1.Stream, records []*millracev1.Record, snap *reading.Snapshot) (again bool, err error) {
 	tick, err := wr.applyPlaced(ctx, func(set *commitSet) error {
-		return errors.Join(set.AddRecords(stream, records), set.serialize(readBy(l), l.Tick))
+		return errors.Join(set.AddRecords(stream, records), set.serialize(readBy(snap), snap.Tick))
 	})
 	if fault.HasReason(err, replica.ReasonChanged) {
 		return retry.Pause(ctx, retry.AfterConflict(2)) == nil, err

@@ -69,7 +69,7 @@ func (b *numberBlock) take(ctx context.Context, en *Engine, of uint64, count int
 type rowNumbers map[int][]int64
 
 // number fills the NULLs in the identity columns of an INSERT. A row keeps its numbers when the statement is retried.
-func (c *changer) number(ctx context.Context, rows *record.Delta) (*record.Delta, error) {
+func (c *changeStatement) number(ctx context.Context, rows *record.Delta) (*record.Delta, error) {
 	out := &record.Delta{N: rows.N, Weights: rows.Weights, Cols: append([]record.Column{}, rows.Cols...)}
 	for _, at := range c.ch.Numbered {
 		if err := c.numberColumn(ctx, out, at); err != nil {
@@ -81,7 +81,7 @@ func (c *changer) number(ctx context.Context, rows *record.Delta) (*record.Delta
 
 // numberSource returns the log or the sequence that numbers a column. While ALTER rebuilds the table's rows, the statement still has the old columns,
 // but the sequences follow the new ones. The result is 0 for a column that is being dropped, whose values no longer matter.
-func (c *changer) numberSource(at int) uint64 {
+func (c *changeStatement) numberSource(at int) uint64 {
 	now, table := c.wr.catalog.Snapshot(), c.ch.Table.Stream
 	col := table.Columns[at]
 	if log := now.Streams[ids.StreamID(table.Id)].GetStream(); log.GetSchema() > table.Schema {
@@ -110,7 +110,7 @@ func columnWithNumber(log *millracev1.Stream, number uint32) int {
 }
 
 // takeNumbers returns the next numbers for a column, and their numberSource.
-func (c *changer) takeNumbers(ctx context.Context, at, count int) (numbers []int64, of uint64, err error) {
+func (c *changeStatement) takeNumbers(ctx context.Context, at, count int) (numbers []int64, of uint64, err error) {
 	if of = c.numberSource(at); of == 0 {
 		return make([]int64, count), 0, nil
 	}
@@ -118,7 +118,7 @@ func (c *changer) takeNumbers(ctx context.Context, at, count int) (numbers []int
 	return numbers, of, err
 }
 
-func (c *changer) numberColumn(ctx context.Context, rows *record.Delta, at int) error {
+func (c *changeStatement) numberColumn(ctx context.Context, rows *record.Delta, at int) error {
 	field := c.ch.Table.Columns[at]
 	if more := rows.N - len(c.numbers[at]); more > 0 {
 		got, of, err := c.takeNumbers(ctx, at, more)

@@ -71,9 +71,9 @@ func (c *changeSet) Reader(scan *plan.Scan) func(context.Context, *reading.Parti
 	return nil
 }
 
-// writtenBy returns the uncommitted changes that a layout includes, or nil.
-func writtenBy(l *reading.Layout) *changeSet {
-	own, _ := l.Own.(*changeSet)
+// writtenBy returns the uncommitted changes that a snapshot includes, or nil.
+func writtenBy(snap *reading.Snapshot) *changeSet {
+	own, _ := snap.Own.(*changeSet)
 	return own
 }
 

@@ -21,8 +21,8 @@ func locksRows(p *plan.Plan) bool {
 }
 
 // queryLocking runs a query for which locksRows is true, as querySystem does.
-func (rd *Reader) queryLocking(ctx context.Context, p *plan.Plan, l *reading.Layout) (func(context.Context, result.Output) (string, error), error) {
-	run, err := rd.querySystem(ctx, p, l, MaxBufferedBytes)
+func (rd *Reader) queryLocking(ctx context.Context, p *plan.Plan, snap *reading.Snapshot) (func(context.Context, result.Output) (string, error), error) {
+	run, err := rd.querySystem(ctx, p, snap, MaxBufferedBytes)
 	rd.Advance(rd.Seen) // later statements must see what the previous holders have committed
 	return func(ctx context.Context, out result.Output) (string, error) {
 		if err := new(IncompleteWarning).check(rd.catalog.Snapshot(), p, out); err != nil {
@@ -34,12 +34,12 @@ func (rd *Reader) queryLocking(ctx context.Context, p *plan.Plan, l *reading.Lay
 
 // querySystem runs a query that reads only pg_catalog. It runs immediately, because it may change settings; run sends the buffered rows. limit is
 // result.Buffer.Limit.
-func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, l *reading.Layout, limit int64) (run func(context.Context, result.Output) (string, error), err error) {
+func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, snap *reading.Snapshot, limit int64) (run func(context.Context, result.Output) (string, error), err error) {
 	rd.calling = ctx
 	defer func() { rd.calling = nil }()
 	kept := &result.Buffer{Fields: p.Output, Limit: limit}
 	rows := int64(0)
-	err = rd.engine.gateway.Query(rd.LimitMemory(ctx), p, l, func(d *record.Delta) error {
+	err = rd.engine.gateway.Query(rd.LimitMemory(ctx), p, snap, func(d *record.Delta) error {
 		for i := range d.N {
 			rows += d.Weight(i)
 		}
@@ -49,7 +49,7 @@ func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, l *reading.Layo
 	return func(ctx context.Context, out result.Output) (string, error) {
 		tag, err := replay(ctx, out)
 		if err == nil {
-			err = result.Warn(out, l.Warnings())
+			err = result.Warn(out, snap.Warnings())
 		}
 		return tag, err
 	}, err
@@ -97,22 +97,22 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, confi
 	if zone && st.Lock == nil {
 		purpose = forClient
 	}
-	p, l, err := rd.planRead(ctx, purpose, confirmable, func(c sql.Catalog) (*plan.Plan, error) { return rd.engine.statements.PlanSelect(st, c) })
+	p, snap, err := rd.planRead(ctx, purpose, confirmable, func(c sql.Catalog) (*plan.Plan, error) { return rd.engine.statements.PlanSelect(st, c) })
 	if err != nil {
 		return nil, err
 	}
-	rd.Seen, rd.warning = max(rd.Seen, l.Tick), nil // run reports the warnings, because it may outlive the statement
+	rd.Seen, rd.warning = max(rd.Seen, snap.Tick), nil // run reports the warnings, because it may outlive the statement
 	if later {
-		if err := readBy(l).Note(rd.catalog.Snapshot(), p, l.Own); err != nil {
+		if err := readBy(snap).Note(rd.catalog.Snapshot(), p, snap.Own); err != nil {
 			return nil, err
 		}
-		l.Own, l.Reads = writtenBy(l).copied(), nil
+		snap.Own, snap.Reads = writtenBy(snap).copied(), nil
 	}
-	if l.System != nil && len(reading.InputsOf(p)) == 0 && pgcatalog.QueuesOf(p) == nil {
-		return rd.querySystem(ctx, p, l, 0)
+	if snap.System != nil && len(reading.InputsOf(p)) == 0 && pgcatalog.QueuesOf(p) == nil {
+		return rd.querySystem(ctx, p, snap, 0)
 	}
-	if l.System != nil && locksRows(p) {
-		return rd.queryLocking(ctx, p, l)
+	if snap.System != nil && locksRows(p) {
+		return rd.queryLocking(ctx, p, snap)
 	}
 	return func(ctx context.Context, out result.Output) (string, error) {
 		rows, told, warning := int64(0), false, IncompleteWarning{}
@@ -124,7 +124,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, confi
 			result.SendOrigins(out, p.Origins)
 			return out.Schema(p.Output)
 		}
-		err := rd.engine.gateway.Query(rd.LimitMemory(ctx), p, l, func(d *record.Delta) error {
+		err := rd.engine.gateway.Query(rd.LimitMemory(ctx), p, snap, func(d *record.Delta) error {
 			if err := tell(); err != nil {
 				return err
 			}
@@ -143,7 +143,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, confi
 			err = warning.check(rd.catalog.Snapshot(), p, out)
 		}
 		if err == nil {
-			err = result.Warn(out, l.Warnings())
+			err = result.Warn(out, snap.Warnings())
 		}
 		return selectTag(rows), err
 	}, nil

@@ -17,7 +17,7 @@ func newSeed() []byte {
 
 // randomize fills the NULLs in the random UUID columns of an INSERT. The values depend only on the seed and the row's position, so they survive a
 // retry.
-func (c *changer) randomize(rows *record.Delta) *record.Delta {
+func (c *changeStatement) randomize(rows *record.Delta) *record.Delta {
 	out := &record.Delta{N: rows.N, Weights: rows.Weights, Cols: append([]record.Column{}, rows.Cols...)}
 	for _, at := range c.ch.Random {
 		out.Cols[at] = record.NewColumn(record.UUID, rows.N)

@@ -51,12 +51,12 @@ func (rd *Reader) RequireMinTick(ctx context.Context) error {
 }
 
 // PlanRead plans a statement and chooses its snapshot. It plans again if a view was replaced meanwhile.
-func (rd *Reader) PlanRead(ctx context.Context, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Layout, error) {
+func (rd *Reader) PlanRead(ctx context.Context, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Snapshot, error) {
 	return rd.planRead(ctx, forStatement, false, f)
 }
 
 // planRead is PlanRead for any purpose. With confirmable, a read by key can fail with reading.ErrRowChanged before it returns a row.
-func (rd *Reader) planRead(ctx context.Context, purpose readPurpose, confirmable bool, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Layout, error) {
+func (rd *Reader) planRead(ctx context.Context, purpose readPurpose, confirmable bool, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Snapshot, error) {
 	for try := 0; ; try++ {
 		planned := rd.catalog.Snapshot()
 		p, err := resolve.Plan(ctx, rd.names, f)
@@ -72,19 +72,19 @@ func (rd *Reader) planRead(ctx context.Context, purpose readPurpose, confirmable
 		if err != nil {
 			return nil, nil, err
 		}
-		l, err := rd.chooseSnapshot(ctx, snapshotRequest{plan: p, purpose: purpose, key: rd.queryAccess(p, confirmable)})
+		snap, err := rd.chooseSnapshot(ctx, snapshotRequest{plan: p, purpose: purpose, key: rd.queryAccess(p, confirmable)})
 		// The primaries may be ahead of this node's catalog. Names and privileges must be those of the tick that is read. Once is enough,
 		// because any later change is concurrent with the statement.
-		if err == nil && try == 0 && !l.Alone && rd.catalog.Predates(planned, l.Tick) && len(reading.InputsOf(p)) > 0 {
-			if err = rd.catalog.RequireTick(ctx, l.Tick); err == nil && rd.catalog.Snapshot() != planned {
+		if err == nil && try == 0 && !snap.Alone && rd.catalog.Predates(planned, snap.Tick) && len(reading.InputsOf(p)) > 0 {
+			if err = rd.catalog.RequireTick(ctx, snap.Tick); err == nil && rd.catalog.Snapshot() != planned {
 				continue
 			}
 		}
 		if err == nil {
-			rd.tc.tx.noteRead(p, l)
+			rd.tc.tx.noteRead(p, snap)
 		}
 		if !reading.IsReplaced(err) || try == 3 {
-			return p, l, err
+			return p, snap, err
 		}
 		if err := rd.catalog.Sync(ctx); err != nil {
 			return nil, nil, err
@@ -93,13 +93,13 @@ func (rd *Reader) planRead(ctx context.Context, purpose readPurpose, confirmable
 }
 
 // Unchanged is reading.Gateway.Unchanged.
-func (rd *Reader) Unchanged(ctx context.Context, l *reading.Layout, in reading.Input, since ids.Tick) bool {
-	return rd.engine.gateway.Unchanged(ctx, l, in, since)
+func (rd *Reader) Unchanged(ctx context.Context, snap *reading.Snapshot, in reading.Input, since ids.Tick) bool {
+	return rd.engine.gateway.Unchanged(ctx, snap, in, since)
 }
 
-// Run executes a plan at a snapshot from Layout or PlanRead.
-func (rd *Reader) Run(ctx context.Context, p *plan.Plan, l *reading.Layout, emit func(*record.Delta) error) error {
-	return rd.engine.gateway.Query(ctx, p, l, emit)
+// Run executes a plan at a snapshot from Snapshot or PlanRead.
+func (rd *Reader) Run(ctx context.Context, p *plan.Plan, snap *reading.Snapshot, emit func(*record.Delta) error) error {
+	return rd.engine.gateway.Query(ctx, p, snap, emit)
 }
 
 // ClosedTick returns a tick that all partitions have closed, and that is above all ticks issued before the call.
@@ -107,11 +107,11 @@ func (rd *Reader) ClosedTick(ctx context.Context) (ids.Tick, error) {
 	if err := rd.CatchUp(ctx); err != nil {
 		return 0, err
 	}
-	l, err := rd.engine.gateway.Readable(ctx, []reading.Input{{}}, rd.Seen, 0, rd.MaxStaleness)
+	snap, err := rd.engine.gateway.Readable(ctx, []reading.Input{{}}, rd.Seen, 0, rd.MaxStaleness)
 	if err != nil {
 		return 0, err
 	}
-	return l.Tick, nil
+	return snap.Tick, nil
 }
 
 // CallContext returns the context for a function that a query over pg_catalog calls.

@@ -34,14 +34,14 @@ func (wr *Writer) LockingQuery(ctx context.Context, st *syntax.Select, out resul
 // lockRows implements LockingQuery. confirmable is as in planRead.
 func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Output, confirmable bool) (string, error) {
 	var tables []compile.LockedTable
-	p, l, err := wr.reader.planRead(ctx, forStatement, confirmable, func(c sql.Catalog) (p *plan.Plan, err error) {
+	p, snap, err := wr.reader.planRead(ctx, forStatement, confirmable, func(c sql.Catalog) (p *plan.Plan, err error) {
 		p, tables, err = compile.PlanLocked(st, c)
 		return p, err
 	})
 	if err != nil {
 		return "", err
 	}
-	wr.reader.Seen = max(wr.reader.Seen, l.Tick)
+	wr.reader.Seen = max(wr.reader.Seen, snap.Tick)
 	own := len(p.Output)
 	if len(tables) > 0 {
 		own = tables[0].At
@@ -67,7 +67,7 @@ func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Ou
 		}
 		return out.Schema(p.Output[:own])
 	}
-	err = wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {
+	err = wr.engine.gateway.Query(ctx, p, snap, func(d *record.Delta) error {
 		if err := tell(); err != nil {
 			return err
 		}
@@ -81,11 +81,11 @@ func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Ou
 		}
 		return out.Rows(reading.Scaled(p.Output[:own], &record.Delta{N: d.N, Cols: d.Cols[:own], Weights: d.Weights}))
 	})
-	if l.MustSee != 0 && n == 0 && (err == nil || reading.Elsewhere(err)) { // a missing row could not be validated when the tick advances
+	if snap.MustSee != 0 && n == 0 && (err == nil || reading.Elsewhere(err)) { // a missing row could not be validated when the tick advances
 		return "", reading.ErrRowChanged
 	}
 	if err == nil {
-		wr.tc.tx.adopt(l)
+		wr.tc.tx.adopt(snap)
 		err = tell()
 	}
 	if err != nil {
@@ -102,7 +102,7 @@ func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Ou
 
 // rowLocks gathers the rows of a table that a query locks.
 type rowLocks struct {
-	*changer
+	*changeStatement
 	at     int // the position of the table's first column
 	shared bool
 	seen   map[string]bool
@@ -110,7 +110,7 @@ type rowLocks struct {
 }
 
 func (wr *Writer) newRowLocks(t compile.LockedTable, shared bool) (*rowLocks, error) {
-	r := &rowLocks{changer: newChanger(wr, &dml.Change{Table: t.Table, Kind: dml.ChangeUpdate}), at: t.At, shared: shared, seen: map[string]bool{}}
+	r := &rowLocks{changeStatement: newChangeStatement(wr, &dml.Change{Table: t.Table, Kind: dml.ChangeUpdate}), at: t.At, shared: shared, seen: map[string]bool{}}
 	r.own = &ownWrites{of: wr.tc.tx.changes.of(t.Table.ID), rules: rulesOf(wr.catalog.Snapshot(), t.Table)}
 	return r, r.prepare()
 }

@@ -11,12 +11,12 @@ import (
 
 // Sample runs a query for the planner. It reads committed rows at a current tick, and neither uses nor fixes the snapshot of a transaction.
 func (rd *Reader) Sample(ctx context.Context, p *plan.Plan, emit func(*record.Delta) error) error {
-	l, err := rd.engine.gateway.Readable(ctx, reading.InputsOf(p), rd.Seen, rd.engine.written.Newest(), rd.MaxStaleness)
+	snap, err := rd.engine.gateway.Readable(ctx, reading.InputsOf(p), rd.Seen, rd.engine.written.Newest(), rd.MaxStaleness)
 	if err != nil {
 		return err
 	}
 	if reading.DropsLate(p) {
-		l.Late = new(atomic.Int64)
+		snap.Late = new(atomic.Int64)
 	}
-	return rd.Run(ctx, p, l, emit)
+	return rd.Run(ctx, p, snap, emit)
 }

@@ -82,7 +82,7 @@ type Reader struct {
 	changed changedRows
 	strict  strictState
 
-	warning *reading.Layout // of the running statement's query, if that can have warnings
+	warning *reading.Snapshot // of the running statement's query, if that can have warnings
 
 	compiled compiledStatements // also has the Writer's
 

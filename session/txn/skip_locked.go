@@ -116,7 +116,7 @@ func (wr *Writer) rowRange(ctx context.Context, st *syntax.Select) (offset, limi
 
 func (wr *Writer) readCandidates(ctx context.Context, st *syntax.Select, memory *reading.Holding) (*candidates, error) {
 	var tables []compile.LockedTable
-	p, l, err := wr.reader.PlanRead(ctx, func(c sql.Catalog) (p *plan.Plan, err error) {
+	p, snap, err := wr.reader.PlanRead(ctx, func(c sql.Catalog) (p *plan.Plan, err error) {
 		p, tables, err = compile.PlanLocked(st, c)
 		return p, err
 	})
@@ -125,10 +125,10 @@ func (wr *Writer) readCandidates(ctx context.Context, st *syntax.Select, memory 
 	}
 	if !wr.tc.IsOpen() { // reading a view has committed an implicit transaction
 		wr.tc.beginImplicit()
-		wr.tc.tx.tick = l.Tick
+		wr.tc.tx.tick = snap.Tick
 	}
-	wr.reader.Seen = max(wr.reader.Seen, l.Tick)
-	c := &candidates{bufferedOutput: bufferedOutput{memory: memory}, shown: p.Output[:tables[0].At], tick: l.Tick}
+	wr.reader.Seen = max(wr.reader.Seen, snap.Tick)
+	c := &candidates{bufferedOutput: bufferedOutput{memory: memory}, shown: p.Output[:tables[0].At], tick: snap.Tick}
 	for _, t := range tables {
 		r, err := wr.newRowLocks(t, st.Lock.Shared)
 		if err != nil {
@@ -139,7 +139,7 @@ func (wr *Writer) readCandidates(ctx context.Context, st *syntax.Select, memory 
 	if err := c.Schema(p.Output); err != nil {
 		return nil, err
 	}
-	return c, wr.engine.gateway.Query(ctx, p, l, c.Rows)
+	return c, wr.engine.gateway.Query(ctx, p, snap, c.Rows)
 }
 
 // acquireRows locks up to want free rows, and returns their positions. If the locks are unavailable, it warns and treats all rows as free.

@@ -44,47 +44,47 @@ type snapshotRequest struct {
 	seen    ids.Tick // if not 0, it replaces Reader.Seen as a lower bound of an ordinary snapshot
 }
 
-// Layout chooses the snapshot for a plan. If all inputs have AS OF, its tick is the newest of those. In a transaction, it includes the uncommitted
+// Snapshot chooses the snapshot for a plan. If all inputs have AS OF, its tick is the newest of those. In a transaction, it includes the uncommitted
 // changes.
-func (rd *Reader) Layout(ctx context.Context, p *plan.Plan) (*reading.Layout, error) {
+func (rd *Reader) Snapshot(ctx context.Context, p *plan.Plan) (*reading.Snapshot, error) {
 	return rd.chooseSnapshot(ctx, snapshotRequest{plan: p})
 }
 
-// QueryLayout is Layout for a statement that only returns rows to the client. It obeys the setting read_from.
-func (rd *Reader) QueryLayout(ctx context.Context, p *plan.Plan) (*reading.Layout, error) {
+// QuerySnapshot is Snapshot for a statement that only returns rows to the client. It obeys the setting read_from.
+func (rd *Reader) QuerySnapshot(ctx context.Context, p *plan.Plan) (*reading.Snapshot, error) {
 	return rd.chooseSnapshot(ctx, snapshotRequest{plan: p, purpose: forClient})
 }
 
-// LayoutOf chooses one ordinary snapshot for several queries outside a transaction, from all of their inputs. Concurrent calls are safe.
-func (rd *Reader) LayoutOf(ctx context.Context, inputs []reading.Input) (*reading.Layout, error) {
+// SnapshotOf chooses one ordinary snapshot for several queries outside a transaction, from all of their inputs. Concurrent calls are safe.
+func (rd *Reader) SnapshotOf(ctx context.Context, inputs []reading.Input) (*reading.Snapshot, error) {
 	return rd.awaitSnapshot(ctx, inputs, rd.Seen, rd.engine.written.Newest(), rd.engine.gateway.Readable)
 }
 
 // chooseSnapshot returns the snapshot for a statement. It returns nil without an error if the request has no plan and needs an ordinary snapshot.
-func (rd *Reader) chooseSnapshot(ctx context.Context, r snapshotRequest) (l *reading.Layout, err error) {
+func (rd *Reader) chooseSnapshot(ctx context.Context, r snapshotRequest) (snap *reading.Snapshot, err error) {
 	gw, tx := rd.engine.gateway, &rd.tc.tx
 	switch kind := rd.kindOf(r); {
 	case kind == pinnedSnapshot:
-		l = gw.SnapshotAt(ctx, r.key.relation, tx.tick)
+		snap = gw.SnapshotAt(ctx, r.key.relation, tx.tick)
 	case kind == confirmedSnapshot && tx.tick != 0:
-		l = gw.ConfirmedSnapshot(ctx, r.key.relation, tx.tick, tx.mustSee)
+		snap = gw.ConfirmedSnapshot(ctx, r.key.relation, tx.tick, tx.mustSee)
 	case kind == confirmedSnapshot:
-		l = gw.ConfirmedSnapshot(ctx, r.key.relation, 0, rd.newestSeen(r.key.relation.ID))
+		snap = gw.ConfirmedSnapshot(ctx, r.key.relation, 0, rd.newestSeen(r.key.relation.ID))
 	}
 	// The gateway has no snapshot by key if the relation lags, or the node may be cut off.
-	if l == nil && r.plan != nil {
-		l, err = rd.findOrdinary(ctx, r)
+	if snap == nil && r.plan != nil {
+		snap, err = rd.findOrdinary(ctx, r)
 	}
-	if l == nil || err != nil {
+	if snap == nil || err != nil {
 		return nil, err
 	}
 	if own := tx.visible(); own != nil {
-		l.Own = own
+		snap.Own = own
 	}
 	if reads := rd.tc.trackedReads(); reads != nil {
-		l.Reads = reads
+		snap.Reads = reads
 	}
-	return l, nil
+	return snap, nil
 }
 
 // kindOf returns the cheapest kind of snapshot that is consistent for a request.
@@ -125,12 +125,12 @@ func (rd *Reader) newestSeen(relation uint64) ids.Tick {
 func (rd *Reader) readsZone() bool { return rd.FromZone && !rd.Strict && rd.tc.tx.status == txIdle }
 
 // findTick is reading.Gateway.Readable, or a variant of it.
-type findTick func(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Layout, error)
+type findTick func(ctx context.Context, inputs []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Snapshot, error)
 
 // findOrdinary returns an ordinary snapshot for a request.
-func (rd *Reader) findOrdinary(ctx context.Context, r snapshotRequest) (l *reading.Layout, err error) {
+func (rd *Reader) findOrdinary(ctx context.Context, r snapshotRequest) (snap *reading.Snapshot, err error) {
 	gw, p, inputs := rd.engine.gateway, r.plan, reading.InputsOf(r.plan)
-	find := func() (*reading.Layout, error) {
+	find := func() (*reading.Snapshot, error) {
 		var wanted ids.Tick
 		if r.purpose == forStatement || r.purpose == forClient {
 			wanted = rd.engine.written.Newest()
@@ -139,25 +139,25 @@ func (rd *Reader) findOrdinary(ctx context.Context, r snapshotRequest) (l *readi
 	}
 	switch {
 	case len(inputs) == 0 && !readsTick(p): // it needs no current tick
-		l = &reading.Layout{Tick: rd.sessionBound(cmp.Or(r.seen, rd.Seen))}
+		snap = &reading.Snapshot{Tick: rd.sessionBound(cmp.Or(r.seen, rd.Seen))}
 	case r.key.relation != nil && rd.tc.tx.status == txIdle && !(r.purpose == forClient && rd.readsZone()):
-		l, err = gw.ShareSnapshot(r.key.relation, find)
+		snap, err = gw.ShareSnapshot(r.key.relation, find)
 	default:
-		l, err = find()
+		snap, err = find()
 	}
 	if err != nil {
 		return nil, err
 	}
 	if p.ReadsSystem() {
-		l.System = rd.names.SystemCatalog(p)
+		snap.System = rd.names.SystemCatalog(p)
 	}
 	if reading.DropsLate(p) {
-		l.Late = new(atomic.Int64)
+		snap.Late = new(atomic.Int64)
 	}
-	if mayWarn(p, l) {
-		rd.warning = l
+	if mayWarn(p, snap) {
+		rd.warning = snap
 	}
-	return l, nil
+	return snap, nil
 }
 
 // finderFor returns the function that asks the nodes for their progress.
@@ -167,7 +167,7 @@ func (rd *Reader) finderFor(r snapshotRequest, inputs []reading.Input) findTick 
 	asOf := slices.ContainsFunc(inputs, func(in reading.Input) bool { return in.AsOf > 0 })
 	switch {
 	case r.purpose == forClient && rd.readsZone() && len(inputs) > 0 && !asOf:
-		return func(ctx context.Context, _ []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Layout, error) {
+		return func(ctx context.Context, _ []reading.Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*reading.Snapshot, error) {
 			return gw.ReadableInZone(ctx, r.plan, minTick, wanted, maxStaleness)
 		}
 	case r.purpose == forConflict || rd.changed.found && !rd.changed.hot():
@@ -194,7 +194,7 @@ type tickBounds struct {
 
 // awaitSnapshot waits until the inputs can be read within their bounds, and makes that tick the transaction's. wanted is a further lower bound, which
 // is ignored in a transaction that has a tick, and by a node that is cut off.
-func (rd *Reader) awaitSnapshot(ctx context.Context, inputs []reading.Input, seen, wanted ids.Tick, find findTick) (*reading.Layout, error) {
+func (rd *Reader) awaitSnapshot(ctx context.Context, inputs []reading.Input, seen, wanted ids.Tick, find findTick) (*reading.Snapshot, error) {
 	wait, cancel := retry.WithinDeadline(ctx, rd.engine.limits.StatementTimeout)
 	defer cancel()
 	b, err := rd.boundsOf(wait, inputs, seen)
@@ -212,24 +212,24 @@ func (rd *Reader) awaitSnapshot(ctx context.Context, inputs []reading.Input, see
 		inputs = []reading.Input{{}} // selects the tick that all partitions have closed
 	}
 	rd.engine.groups.Excuse(&rd.writer.pace) // the tick may be waiting for the outcome of the session's last group
-	l, err := find(wait, inputs, max(b.least, b.exact, strict), wanted, rd.MaxStaleness)
+	snap, err := find(wait, inputs, max(b.least, b.exact, strict), wanted, rd.MaxStaleness)
 	if err != nil {
 		return nil, rd.explainLag(ctx, inputs, strict, err)
 	}
 	if tx := &rd.tc.tx; b.exact != 0 {
-		l.Tick = b.exact
+		snap.Tick = b.exact
 	} else if tx.status == txOpen {
 		if b.advances {
-			if err := rd.writer.checkAdvance(wait, l, tx.tick); err != nil {
+			if err := rd.writer.checkAdvance(wait, snap, tx.tick); err != nil {
 				return nil, err
 			}
 		}
-		tx.tick, tx.mustSee = l.Tick, 0
+		tx.tick, tx.mustSee = snap.Tick, 0
 	}
-	if b.past || l.Alone { // the past does not become stale, and a node that reads alone has checked the age
-		return l, nil
+	if b.past || snap.Alone { // the past does not become stale, and a node that reads alone has checked the age
+		return snap, nil
 	}
-	return l, rd.catalog.Fresh(rd.MaxStaleness)
+	return snap, rd.catalog.Fresh(rd.MaxStaleness)
 }
 
 // boundsOf returns the bounds that the session, its transaction and the inputs put on a tick.

@@ -29,20 +29,20 @@ type relationRead struct {
 
 // adopt makes the tick of a confirmed snapshot that of a transaction that has none yet. The caller must buffer the row that it has read, so that
 // checkAdvance and COMMIT validate it.
-func (tx *transaction) adopt(l *reading.Layout) {
-	if l.MustSee != 0 && tx.tick == 0 {
-		tx.tick, tx.mustSee = l.Tick, l.MustSee
+func (tx *transaction) adopt(snap *reading.Snapshot) {
+	if snap.MustSee != 0 && tx.tick == 0 {
+		tx.tick, tx.mustSee = snap.Tick, snap.MustSee
 	}
 }
 
 // noteRead records the relations that a statement has read at a snapshot.
-func (tx *transaction) noteRead(p *plan.Plan, l *reading.Layout) {
-	if tx.status != txOpen || l.MustSee != 0 {
+func (tx *transaction) noteRead(p *plan.Plan, snap *reading.Snapshot) {
+	if tx.status != txOpen || snap.MustSee != 0 {
 		return
 	}
 	for _, in := range reading.InputsOf(p) {
 		if in.AsOf == 0 && !slices.ContainsFunc(tx.snapshots.reads, func(r relationRead) bool { return r.Object == in.Object }) {
-			tx.snapshots.reads = append(tx.snapshots.reads, relationRead{in, l.Tick})
+			tx.snapshots.reads = append(tx.snapshots.reads, relationRead{in, snap.Tick})
 		}
 	}
 }
@@ -71,12 +71,12 @@ func (rd *Reader) OutdatedRead(ctx context.Context, tick ids.Tick) (name string,
 	}
 	rd.Acknowledge(tick) // also for a retry of the transaction
 	for _, r := range rd.tc.tx.snapshots.reads {
-		var l *reading.Layout
-		err := rd.tc.Outside(func() (err error) { l, err = rd.LayoutOf(ctx, []reading.Input{r.Input}); return err })
+		var snap *reading.Snapshot
+		err := rd.tc.Outside(func() (err error) { snap, err = rd.SnapshotOf(ctx, []reading.Input{r.Input}); return err })
 		if err != nil && !reading.IsReplaced(err) {
 			return "", err
 		}
-		if err != nil || !rd.Unchanged(ctx, l, r.Input, r.tick) {
+		if err != nil || !rd.Unchanged(ctx, snap, r.Input, r.tick) {
 			return r.Name, nil
 		}
 	}
@@ -100,8 +100,8 @@ func (s *snapshots) firstReadOf(c *catalogcache.Snapshot, log uint64) ids.Tick {
 }
 
 // checkEarlierReads prevents lost updates after an advance of the snapshot. It fails if the transaction changes a row of which it may have read an
-// earlier version. l is a layout for the table.
-func (c *tableCommit) checkEarlierReads(ctx context.Context, l *reading.Layout, changes []*changedRow) error {
+// earlier version. snap is a snapshot for the table.
+func (c *tableCommit) checkEarlierReads(ctx context.Context, snap *reading.Snapshot, changes []*changedRow) error {
 	if c.firstRead == 0 {
 		return nil
 	}
@@ -112,7 +112,7 @@ func (c *tableCommit) checkEarlierReads(ctx context.Context, l *reading.Layout, 
 	if swapped, err := c.wr.catalog.SwapTick(ctx, c.ch.Table.ID); err != nil || swapped > c.firstRead {
 		return cmp.Or(err, reading.ReplacedInTransaction(c.ch.Table.Name))
 	}
-	then := *l
+	then := *snap
 	then.Tick = c.firstRead
 	found, err := c.existing(ctx, &then, rows, keys, true)
 	if err != nil {
@@ -127,14 +127,14 @@ func (c *tableCommit) checkEarlierReads(ctx context.Context, l *reading.Layout, 
 	return nil
 }
 
-// checkAdvance checks that the rows which the transaction has changed are the same at l's tick. The errors are those of COMMIT.
-func (wr *Writer) checkAdvance(ctx context.Context, l *reading.Layout, from ids.Tick) error {
+// checkAdvance checks that the rows which the transaction has changed are the same at the snapshot's tick. The errors are those of COMMIT.
+func (wr *Writer) checkAdvance(ctx context.Context, snap *reading.Snapshot, from ids.Tick) error {
 	for _, t := range wr.tc.tx.changes.tables {
 		c, err := wr.newTableCommit(t, from)
 		if err != nil {
 			return err
 		}
-		stored := *l
+		stored := *snap
 		stored.Own, stored.Reads = nil, nil
 		if err := c.checkRows(ctx, &stored, t.rows); reading.IsReplaced(err) {
 			return reading.ReplacedInTransaction(t.table.Name)

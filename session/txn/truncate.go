@@ -209,11 +209,11 @@ func (wr *Writer) describeTruncated(ctx context.Context, o *sql.Object, ends []u
 		return nil
 	}
 	err = wr.auth.AsNode(func() error {
-		p, l, err := wr.reader.PlanRead(ctx, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(query[0].(*syntax.Select), c) })
+		p, snap, err := wr.reader.PlanRead(ctx, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(query[0].(*syntax.Select), c) })
 		if err != nil {
 			return err
 		}
-		return wr.reader.Run(ctx, p, l, func(d *record.Delta) error {
+		return wr.reader.Run(ctx, p, snap, func(d *record.Delta) error {
 			if d.N > 0 && !d.Cols[1].Null(0) {
 				all.Records, all.EventTime = all.Records+uint64(d.Cols[0].Value(0).Int), max(all.EventTime, d.Cols[1].Value(0).Int)
 			}

@@ -7,16 +7,16 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// ReportWarnings ends a statement, which has failed unless err is nil. It sends the reading.Layout.Warnings of the statement's query.
+// ReportWarnings ends a statement, which has failed unless err is nil. It sends the reading.Snapshot.Warnings of the statement's query.
 func (rd *Reader) ReportWarnings(out result.Output, err error) error {
-	l := rd.warning
-	if rd.warning = nil; err != nil || l == nil {
+	snap := rd.warning
+	if rd.warning = nil; err != nil || snap == nil {
 		return err
 	}
-	return result.Warn(out, l.Warnings())
+	return result.Warn(out, snap.Warnings())
 }
 
 // mayWarn reports whether a query can have warnings. The other queries of a statement, such as the checks of its constraints, cannot.
-func mayWarn(p *plan.Plan, l *reading.Layout) bool {
-	return l.Late != nil || l.System != nil && p.HasExpr(func(e plan.Expr) bool { return e.Func == syntax.PromQLFunction })
+func mayWarn(p *plan.Plan, snap *reading.Snapshot) bool {
+	return snap.Late != nil || snap.System != nil && p.HasExpr(func(e plan.Expr) bool { return e.Func == syntax.PromQLFunction })
 }
