@@ -4,6 +4,8 @@
 // partitions, by their primaries' nodes, and the last one here. Partitions is the primary's side of it. ReadableInZone chooses followers instead.
 // Package subscribe follows the changes after such a tick.
 //
+// A statement about one row can use a ConfirmedSnapshot instead of Readable, and runs as a Lookup; see "Statements by key" in session/DESIGN.md.
+//
 // A TableReader reads tables for the node itself, without a session.
 //
 // What a transaction has written comes as an Overlay; what a transaction is isn't known here, nor who may read what: that was checked before. Rows are

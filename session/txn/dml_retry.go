@@ -35,6 +35,7 @@ func (c *changeStatement) run(ctx context.Context) error {
 	defer c.wr.reader.changed.endStatement()
 	for a := (changeAttempt{byKey: true, current: c.wr.reader.strict.horizon != nil && c.wr.copyFrom == 0}); ; {
 		outcome, err := c.attempt(ctx, &a)
+		// Such a statement needs only the next tick; see finderFor.
 		if a.byKey && (outcome == changeRowChanged || outcome == changeConflict) {
 			c.wr.reader.changed.found = true
 		}
@@ -50,7 +51,7 @@ func (c *changeStatement) run(ctx context.Context) error {
 			if retry.Pause(ctx, retry.Soon) == nil {
 				err = nil
 			}
-		case changeUnconfirmed:
+		case changeUnconfirmed: // the next attempt includes all earlier writes, so its result stands
 			a.current, err = true, c.wr.reader.CatchUp(ctx)
 		case changeConflict:
 			if a.byKey = false; a.failures == 0 {
