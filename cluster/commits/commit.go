@@ -74,7 +74,7 @@ func (s *Server) Commit(ctx context.Context, seen ids.Tick, writes []Write, clai
 	}
 	writes = append(writes[:len(writes):len(writes)], more...)
 	return retry.Call(ctx, betweenTries, func(int) (Result, bool, error) {
-		if res, ok, err := s.together(ctx, seen, writes); ok {
+		if res, ok, err := s.commitUnreplicated(ctx, seen, writes); ok {
 			return res, false, err
 		}
 		res, err := s.try(ctx, seen, writes)

@@ -335,7 +335,7 @@ func (s serverProtocol) tryGroup(ctx context.Context, seen ids.Tick, rows []Row,
 	s.committing.Add(busyMembers) // the relays may expect further transactions
 	defer s.committing.Add(-busyMembers)
 	if s.unreplicated(writes) && seal() {
-		if res, ok, err := s.together(ctx, seen, writes); ok {
+		if res, ok, err := s.commitUnreplicated(ctx, seen, writes); ok {
 			return res, err
 		}
 	}

@@ -2,7 +2,6 @@ package commits
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 )
@@ -23,26 +22,26 @@ func newOutbox[T any]() *outbox[T] {
 }
 
 // add queues an item that may wait for some time, or is urgent if that is 0. It never blocks.
-func (o *outbox[T]) add(item T, patience time.Duration) {
+func (o *outbox[T]) add(item T, delay time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.items = append(o.items, item)
 	switch {
-	case patience == 0:
+	case delay == 0:
 		o.makeDue()
 	case len(o.items) > 1:
 	case o.timer == nil:
-		o.timer = time.AfterFunc(patience, func() { o.flushIf(func(T) bool { return true }) })
+		o.timer = time.AfterFunc(delay, o.flush)
 	default:
-		o.timer.Reset(patience)
+		o.timer.Reset(delay)
 	}
 }
 
-// flushIf makes the batch due if any of its items is urgent by now.
-func (o *outbox[T]) flushIf(urgent func(T) bool) {
+// flush makes the batch due, unless it is empty.
+func (o *outbox[T]) flush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if slices.ContainsFunc(o.items, urgent) {
+	if len(o.items) > 0 {
 		o.makeDue()
 	}
 }

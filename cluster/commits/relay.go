@@ -11,14 +11,14 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
-// A small transaction costs mostly messages and fsyncs: each call to a primary causes a round of replication. A relay lets concurrent transactions
-// share these rounds. It holds writes back while the previous batch of writes to the same node is unanswered, and sends the outcomes of committed
-// transactions along with the next batch. A transaction that has the node to itself is never delayed. Relays change no step of the protocol.
+// A relay carries the small calls of all transactions to one node on one stream, which costs less than a gRPC call for each. It never delays a call
+// that a client waits for; only Groups does that. The outcome of a committed transaction may wait for the next write, whose message and round of
+// replication it then shares. Relays change no step of the protocol.
 
 const (
-	// A call is held back for at most twice the time that recent writes took, within these bounds.
-	minPatience = time.Millisecond
-	maxPatience = 20 * time.Millisecond
+	// Outside groups, an outcome waits for at most twice the time that recent writes took, within these bounds.
+	minOutcomeDelay = time.Millisecond
+	maxOutcomeDelay = 20 * time.Millisecond
 	// relayedBytes bounds a relayed write. A larger one gains nothing from sharing a round.
 	relayedBytes = 8 << 10
 	// maxRelayed bounds the calls that are queued for a node or await their results. Further calls are made one by one.
@@ -33,11 +33,10 @@ type relay struct {
 	ctx   context.Context
 	fail  context.CancelCauseFunc
 
-	mu         sync.Mutex
-	lastID     uint64
-	waiting    map[uint64]*relayedCall // by ID
-	unanswered []uint64                // the writes of the last batch that had any
-	round      time.Duration           // a moving average of the time from sending a write to its result
+	mu      sync.Mutex
+	lastID  uint64
+	waiting map[uint64]*relayedCall // by ID
+	round   time.Duration           // a moving average of the time from sending a write to its result
 }
 
 type relayedCall struct {
@@ -111,34 +110,30 @@ func (r *relay) submit(call *internalv1.CommitCall) chan *internalv1.CommitResul
 	r.lastID++
 	call.Id = r.lastID
 	result := make(chan *internalv1.CommitResult, 1)
-	r.waiting[call.Id] = &relayedCall{result: result}
-	r.calls.add(call, r.patienceOf(call))
+	r.waiting[call.Id] = &relayedCall{result: result, sent: time.Now()}
+	r.calls.add(call, r.delayOf(call))
 	return result
 }
 
-// patienceOf returns how long a call may wait for others. The lock is held.
-func (r *relay) patienceOf(call *internalv1.CommitCall) time.Duration {
-	usual := min(max(2*r.round, minPatience), maxPatience)
-	hold := time.Duration(r.srv.holdOutcomes.Load())
-	switch {
-	case call.End == nil && len(r.unanswered) == 0:
+// delayOf returns how long a call may wait for the next write. The lock is held.
+func (r *relay) delayOf(call *internalv1.CommitCall) time.Duration {
+	if call.End.GetTick() == 0 { // a client waits for a write or an abort
 		return 0
-	case call.End == nil:
-		return usual
-	case call.End.Tick == 0: // a client waits for an abort, but not for a commit
-		return 0
-	case r.srv.committing.Load() <= 1:
-		return hold
 	}
-	return max(usual, hold)
+	// Ticks wait for the outcome, so it waits only if a write is likely to follow: that of the next group, or of a concurrent transaction.
+	delay := time.Duration(r.srv.holdOutcomes.Load())
+	if r.srv.committing.Load() > 1 {
+		delay = max(delay, min(max(2*r.round, minOutcomeDelay), maxOutcomeDelay))
+	}
+	return delay
 }
 
-// flushOutcomes sends the outcomes that wait for a batch.
+// flushOutcomes sends the outcomes that wait for a write.
 func (s *Server) flushOutcomes() {
 	s.relays.mu.Lock()
 	defer s.relays.mu.Unlock()
 	for _, r := range s.relays.to {
-		r.calls.flushIf(func(c *internalv1.CommitCall) bool { return c.End != nil })
+		r.calls.flush()
 	}
 }
 
@@ -150,7 +145,7 @@ func (r *relay) run() error {
 		if calls == nil {
 			return context.Cause(r.ctx)
 		}
-		if calls = r.depart(calls); len(calls) > 0 {
+		if calls = r.withoutAbandoned(calls); len(calls) > 0 {
 			err = send(&internalv1.CommitCalls{Calls: calls})
 		}
 	}
@@ -190,21 +185,11 @@ func (r *relay) open() (send func(*internalv1.CommitCalls) error, err error) {
 	return stream.Send, nil
 }
 
-// depart drops the calls whose callers have given up, and records the writes that the next ones wait for.
-func (r *relay) depart(calls []*internalv1.CommitCall) []*internalv1.CommitCall {
+// withoutAbandoned drops the calls whose callers have given up.
+func (r *relay) withoutAbandoned(calls []*internalv1.CommitCall) []*internalv1.CommitCall {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	calls = slices.DeleteFunc(calls, func(c *internalv1.CommitCall) bool { return r.waiting[c.Id] == nil })
-	if slices.ContainsFunc(calls, isWrite) {
-		r.unanswered = r.unanswered[:0] // a write that hangs holds back only one batch
-	}
-	now := time.Now()
-	for _, c := range calls {
-		if isWrite(c) {
-			r.unanswered, r.waiting[c.Id].sent = append(r.unanswered, c.Id), now
-		}
-	}
-	return calls
+	return slices.DeleteFunc(calls, func(c *internalv1.CommitCall) bool { return r.waiting[c.Id] == nil })
 }
 
 // resolve passes a result to its caller.
@@ -214,14 +199,7 @@ func (r *relay) resolve(res *internalv1.CommitResult) {
 	if call := r.waiting[res.Id]; call != nil {
 		delete(r.waiting, res.Id)
 		if call.result <- res; res.Write != nil {
-			r.round += (min(time.Since(call.sent), maxPatience) - r.round) / 8
-		}
-	}
-	if i := slices.Index(r.unanswered, res.Id); i >= 0 {
-		if r.unanswered = slices.Delete(r.unanswered, i, i+1); len(r.unanswered) == 0 {
-			r.calls.flushIf(isWrite)
+			r.round += (min(time.Since(call.sent), maxOutcomeDelay) - r.round) / 8
 		}
 	}
 }
-
-func isWrite(c *internalv1.CommitCall) bool { return c.Write != nil }

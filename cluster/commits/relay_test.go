@@ -92,38 +92,30 @@ func (t relayTest) expect(order ...int) {
 	}
 }
 
-func TestRelayBatchesBehindUnansweredWrite(t *testing.T) {
+func TestRelayNeverDelaysWrites(t *testing.T) {
 	withRelay(t, func(t relayTest) {
 		t.srv.committing.Store(3)
-		first := t.write(t.Context(), 1)
-		second, third := t.write(t.Context(), 2), t.write(t.Context(), 3)
-		t.end(9, 50)
-		t.expect(1)
-		t.complete(1)
-		t.expect(1, -9, 2, 3)
-		t.complete(3) // does not wait for the other write of its batch
-		if a, b := <-first, <-third; a != 100 || b != 300 || len(second) != 0 {
-			t.Fatalf("the bounds are %d and %d, and %d results arrived for an incomplete write", a, b, len(second))
+		first, second := t.write(t.Context(), 1), t.write(t.Context(), 2)
+		t.expect(1, 2)
+		t.complete(2)
+		if bound := <-second; bound != 200 || len(first) != 0 {
+			t.Fatalf("the bound is %d, and %d results arrived for an incomplete write", bound, len(first))
 		}
 	})
 }
 
-func TestRelayHoldsCallsBackOnlyBriefly(t *testing.T) {
+func TestRelayHoldsOutcomesForConcurrentTransactions(t *testing.T) {
 	withRelay(t, func(t relayTest) {
-		t.end(8, 50) // no other transaction is committing
-		t.expect(-8)
+		t.end(7, 50) // no other transaction is committing
+		t.expect(-7)
 		t.srv.committing.Store(2)
+		t.end(8, 50)
+		t.expect(-7)
+		time.Sleep(minOutcomeDelay)
+		t.expect(-7, -8)
 		t.end(9, 50)
-		t.expect(-8)
-		time.Sleep(minPatience)
-		t.expect(-8, -9)
-		t.write(t.Context(), 1) // hangs
-		t.write(t.Context(), 2)
-		time.Sleep(minPatience)
-		t.expect(-8, -9, 1, 2)
-		t.complete(2)
-		t.write(t.Context(), 3)
-		t.expect(-8, -9, 1, 2, 3)
+		t.write(t.Context(), 1)
+		t.expect(-7, -8, -9, 1)
 	})
 }
 
@@ -147,15 +139,16 @@ func TestRelayHoldsOutcomesForNextGroup(t *testing.T) {
 	})
 }
 
-func TestRelayDropsAbandonedWrite(t *testing.T) {
+func TestRelayDropsAbandonedCall(t *testing.T) {
 	withRelay(t, func(t relayTest) {
-		t.write(t.Context(), 1)
+		t.srv.committing.Store(2)
 		ctx, cancel := context.WithCancel(t.Context())
-		abandoned := t.write(ctx, 2)
 		cancel()
-		<-abandoned
-		t.end(2, 0)
-		t.expect(1, -2)
+		if _, err := t.srv.endAt(ctx, "me", &internalv1.CommitEndRequest{Transaction: 9, Tick: 50, Partitions: []*internalv1.CommitPartition{{}}}); err == nil {
+			t.Fatal("the canceled call has succeeded")
+		}
+		t.write(t.Context(), 1)
+		t.expect(1)
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"sync"
-	"sync/atomic"
 
 	"github.com/millrace/millrace/proto/internalv1"
 )
@@ -29,7 +28,7 @@ func (s *Server) Relay(stream internalv1.Commits_RelayServer) error {
 		if urgent {
 			results.add(res, 0)
 		} else {
-			results.add(res, maxPatience) // it shares a message with a later result
+			results.add(res, maxOutcomeDelay) // no client waits for it, so it shares a message with a later result
 		}
 	})
 	for {
@@ -65,18 +64,15 @@ func (r *callRunner) start(calls []*internalv1.CommitCall) {
 	r.issued = issued
 	r.tasks.Go(func() {
 		defer close(issued)
-		var writes atomic.Int32
-		for _, c := range calls {
-			if isWrite(c) {
-				writes.Add(1)
-			} else if c.End.GetTick() != 0 {
+		for _, c := range calls { // commits come first, because they release the keys that the writes may need
+			if c.End.GetTick() != 0 {
 				r.end(c, false)
 			}
 		}
 		for _, c := range calls {
-			if isWrite(c) {
+			if c.Write != nil {
 				r.srv.startWrite(c.Write, func(resp *internalv1.CommitWriteResponse) {
-					r.respond(&internalv1.CommitResult{Id: c.Id, Write: resp}, writes.Add(-1) == 0)
+					r.respond(&internalv1.CommitResult{Id: c.Id, Write: resp}, true)
 				})
 			}
 		}

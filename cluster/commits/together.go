@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 )
 
-// togetherBytes is how much is written as one at most: it holds up all partitions of the node.
-const togetherBytes = 1 << 20
+// maxUnreplicatedBytes bounds one atomic write, because it delays all partitions of the node.
+const maxUnreplicatedBytes = 1 << 20
 
 // unreplicated reports whether this node has the only replica of all partitions of the writes.
 func (s *Server) unreplicated(writes []Write) bool {
@@ -21,8 +21,9 @@ func (s *Server) unreplicated(writes []Write) bool {
 	})
 }
 
-// together commits writes at once, where no other node has a part in their partitions. Not ok: some has, or it has to be tried as elsewhere.
-func (s *Server) together(ctx context.Context, seen ids.Tick, writes []Write) (res Result, ok bool, err error) {
+// commitUnreplicated commits writes with one atomic write to the store, if no other node has a replica of their partitions. If ok is false, nothing
+// has been written, and the transaction needs two-phase commit.
+func (s *Server) commitUnreplicated(ctx context.Context, seen ids.Tick, writes []Write) (res Result, ok bool, err error) {
 	if !s.unreplicated(writes) {
 		return res, false, nil
 	}
@@ -30,7 +31,7 @@ func (s *Server) together(ctx context.Context, seen ids.Tick, writes []Write) (r
 	var reqs []partition.AppendRequest
 	for _, w := range writes {
 		for _, b := range w.Batches {
-			if size += len(b.Payload); b.Claims != nil || size > togetherBytes {
+			if size += len(b.Payload); b.Claims != nil || size > maxUnreplicatedBytes {
 				return res, false, nil
 			}
 			reqs = append(reqs, partition.AppendRequest{Partition: w.Partition, Stream: w.Log, Batch: b.Batch, SeenTick: seen, UnchangedSince: w.Since, Keys: b.Keys, Kafka: b.Kafka, Checked: true})
