@@ -35,10 +35,10 @@ type compiledStatement struct {
 	change   *changeStatement // is copied for each execution; nil for a query
 }
 
-// templateOf returns the template of a statement with parameters, or nil. It checks the catalog and the privileges, and leaves reporting a denial
-// to planning.
+// templateOf returns the template of a statement with parameters, or nil. It checks the catalog and the privileges, and audits the reads. It
+// leaves reporting a denial to planning.
 func (rd *Reader) templateOf(ctx context.Context, st syntax.Statement) *plancache.Template {
-	if syntax.BoundOf(st) == nil || rd.catalog.Policy().AuditsReads() { // a statement that is planned after all would be audited twice
+	if syntax.BoundOf(st) == nil {
 		return nil
 	}
 	t, _ := resolve.Plan(ctx, rd.names, func(c sql.Catalog) (*plancache.Template, error) { return rd.engine.statements.TemplateOf(st, c), nil })

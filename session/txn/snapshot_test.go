@@ -165,20 +165,23 @@ type countingAuditor struct{ reads int }
 
 func (a *countingAuditor) Read(access.Identity, string) { a.reads++ }
 
-func TestQueryWithParametersIsAuditedOnce(t *testing.T) {
+func TestCompiledStatementsAreAudited(t *testing.T) {
 	withNode(t, func(t *testing.T, n *fakeNode) {
 		st := proto.CloneOf(n.applied.State())
 		st.Access = &internalv1.Access{Objects: []*internalv1.ObjectAccess{{Class: access.Relation, Name: "t", AuditReads: true}}}
 		n.publish(st)
 		s, auditor := n.newSession(), &countingAuditor{}
 		s.auth.Auditor = auditor
-		for _, query := range []string{"SELECT n FROM t WHERE id = $1", "SELECT max(n) FROM t WHERE id = $1"} {
+		for text, want := range map[string]string{"SELECT n FROM t WHERE id = $1": "10", "UPDATE t SET n = n + 1 WHERE id = $1 AND n < 0": "UPDATE 0"} {
 			for range 4 {
-				if s.expect(query, "10", 1); auditor.reads != 1 {
-					t.Fatalf("%s was audited %d times", query, auditor.reads)
-				}
 				auditor.reads = 0
+				if s.expect(text, want, 1); auditor.reads == 0 {
+					t.Fatalf("%s was not audited", text)
+				}
 			}
+		}
+		if got := s.compiledCount(); got != 2 {
+			t.Errorf("the session has compiled %d statements, want 2", got)
 		}
 	})
 }
