@@ -31,11 +31,7 @@ const snapshotSuffix = " (snapshot)"
 // position says that a table has every transaction whose commit record starts before At.
 type position struct {
 	At lsn
-	// Parts and Whole occur only in the JSON that release bf9dab99 stored for an interrupted snapshot. It copied ranges of keys in order, each as of At or later.
-	Parts []struct {
-		To []string `json:"to"` // the last key of the range
-	}
-	Whole bool // the last range reaches the end of the table
+	legacySnapshot
 
 	partial bool // the snapshot is unfinished
 }
@@ -45,10 +41,7 @@ func parsePosition(text string) (p position, err error) {
 	switch {
 	case text == "":
 	case text[0] == '{':
-		p.partial = true
-		if err = json.Unmarshal([]byte(text), &p); err != nil || len(p.Parts) == 0 {
-			return position{}, fault.New(fault.Corrupted, "the stored position %q is invalid", text)
-		}
+		return parseLegacyPosition(text)
 	default:
 		text, p.partial = strings.CutSuffix(text, snapshotSuffix)
 		p.At, err = parseLSN(text)
@@ -72,7 +65,7 @@ type progress struct {
 	Leaf    uint32   `json:"leaf,omitempty"`    // the partition that is being copied
 	Block   uint32   `json:"block,omitempty"`   // the first heap page that has not been copied completely
 
-	// These continue a snapshot of release bf9dab99, which the node does not know as a snapshot.
+	// These continue a legacySnapshot, which the node does not know as a snapshot.
 	Inherited bool     `json:"inherited,omitempty"`
 	After     []string `json:"after,omitempty"`  // the rows up to this key have been copied
 	Copied    bool     `json:"copied,omitempty"` // all rows have been copied
@@ -86,7 +79,7 @@ func (s *state) String() string {
 	return string(text)
 }
 
-// restore returns the position and state of a table, and converts those of release bf9dab99.
+// restore returns the position and state of a table.
 func restore(t connect.CapturedTable) (lsn, state, error) {
 	var s state
 	p, err := parsePosition(t.Position)
@@ -99,11 +92,7 @@ func restore(t connect.CapturedTable) (lsn, state, error) {
 			return 0, s, fault.Wrap(fault.Corrupted, err, "the stored state of table %s is invalid", quote(t.Name))
 		}
 	case p.At != 0:
-		s.Synced = true
-		s.OwnsSlot = true // that release dropped the slot with the table, whoever had created it
-		if p.partial && len(p.Parts) > 0 {
-			s.Snapshot = &progress{Started: true, Inherited: true, After: p.Parts[len(p.Parts)-1].To, Copied: p.Whole}
-		}
+		s = legacyState(p)
 	}
 	if p.At == 0 {
 		s.Snapshot = &progress{}
