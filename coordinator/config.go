@@ -137,7 +137,6 @@ type MoveConfig struct {
 	QuickCopy     time.Duration // a copy that takes longer ends the haste
 	Handovers     int           // at once, in the whole cluster
 	HandoverLimit time.Duration // a handover that takes longer is called off
-	ViewsLimit    time.Duration // how long a handover from a primary of release 0.4 waits for the views' state
 	Interval      time.Duration // between looks at what to do, beside every change
 }
 
@@ -163,7 +162,7 @@ func DefaultConfig() Config {
 			SteadyFor: 10 * time.Second, QuickDownAfter: 800 * time.Millisecond, QuickProbeTimeout: 150 * time.Millisecond,
 			StartGrace: 5 * time.Second, DeadAfter: 3 * time.Second, DeadAnyway: 15 * time.Second, ReplaceAfter: 30 * time.Second,
 		},
-		Moves: MoveConfig{CopiesPerNode: 1, QuickCopies: 8, QuickCopy: time.Second, Handovers: 2, HandoverLimit: 10 * time.Second, ViewsLimit: 20 * time.Second, Interval: 250 * time.Millisecond},
+		Moves: MoveConfig{CopiesPerNode: 1, QuickCopies: 8, QuickCopy: time.Second, Handovers: 2, HandoverLimit: 10 * time.Second, Interval: 250 * time.Millisecond},
 	}
 }
 

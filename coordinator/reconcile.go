@@ -60,14 +60,14 @@ type planner struct {
 	desired   [][]string
 	handovers map[uint32]time.Time // when those under way were first seen
 	copies    map[progressKey]time.Time
-	awaited   map[progressKey]awaitedHandover // replicas that get the state of views before they become the primary
-	haste     map[string]int                  // by node: how many copies it may make at once, when more than the setting
+	awaited   map[progressKey]uint64 // replicas that get the state of views before they become the primary, with the Raft index at which the wait began
+	haste     map[string]int         // by node: how many copies it may make at once, when more than the setting
 
 	awaitsReport bool // the last plan omitted a step that waits for view state
 }
 
 func newPlanner(cfg MoveConfig, assign func([]ring.Node, []int, int) [][]ids.NodeID) planner {
-	return planner{cfg: cfg, assign: assign, handovers: map[uint32]time.Time{}, copies: map[progressKey]time.Time{}, awaited: map[progressKey]awaitedHandover{}, haste: map[string]int{}}
+	return planner{cfg: cfg, assign: assign, handovers: map[uint32]time.Time{}, copies: map[progressKey]time.Time{}, awaited: map[progressKey]uint64{}, haste: map[string]int{}}
 }
 
 // want is the replica sets that the partitions should have, preferred primary first; nil when no member can hold any.
@@ -111,7 +111,7 @@ func (p *planner) plan(st *internalv1.ClusterState, o *outlook) []*internalv1.Pa
 		return nil
 	}
 	p.awaitsReport = false
-	maps.DeleteFunc(p.awaited, func(k progressKey, _ awaitedHandover) bool {
+	maps.DeleteFunc(p.awaited, func(k progressKey, _ uint64) bool {
 		return !slices.Contains(st.Partitions[k.partition].InSync, k.node)
 	})
 	r := planRound{planner: p, st: st, o: o, copying: p.watchCopies(st, o)}

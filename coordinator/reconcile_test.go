@@ -400,7 +400,7 @@ func TestCopiesThrottle(t *testing.T) {
 	}
 }
 
-// TestHandoverAwaitsViews: a replica gets the views' state before it becomes the primary, unless that takes too long.
+// TestHandoverAwaitsViews: a replica gets the views' state before it becomes the primary.
 func TestHandoverAwaitsViews(t *testing.T) {
 	r := startMoves(t, 1, 2, newRand(t))
 	r.join("b")
@@ -414,21 +414,14 @@ func TestHandoverAwaitsViews(t *testing.T) {
 		r.p.desired = [][]string{want}
 		return r.p.plan(r.st, r.o)
 	}
-	r.o.progress = map[progressKey]*internalv1.ReplicaProgress{{p.Id, want[0]}: {Partition: p.Id, Node: want[0], ViewsBehind: true}}
+	needs := &internalv1.ReplicaNeeds{Index: r.st.Index, Lagging: []*internalv1.LaggingReplica{{Partition: p.Id, Node: want[0]}}}
+	r.o.needs = map[string]*internalv1.ReplicaNeeds{p.Primary: needs}
 	if ch := plan(); len(ch) != 0 {
 		t.Fatalf("the handover doesn't wait: %v", ch)
 	}
-	r.o.progress[progressKey{p.Id, want[0]}].ViewsBehind = false
+	needs.Lagging = nil
 	if ch := plan(); len(ch) != 1 || ch[0].Config.HandoverTo != want[0] {
 		t.Fatalf("the handover doesn't come: %v", ch)
-	}
-	r.o.progress[progressKey{p.Id, want[0]}].ViewsBehind = true
-	if ch := plan(); len(ch) != 0 {
-		t.Fatalf("the next handover doesn't wait: %v", ch)
-	}
-	r.o.now = r.o.now.Add(DefaultConfig().Moves.ViewsLimit)
-	if ch := plan(); len(ch) != 1 || ch[0].Config.HandoverTo != want[0] {
-		t.Errorf("the handover waits for too long: %v", ch)
 	}
 }
 

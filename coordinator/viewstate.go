@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
@@ -12,12 +11,6 @@ import (
 )
 
 // The in-sync set covers only the logs. View state is replicated asynchronously, so the steps of a move also wait for the primary's reports.
-
-// awaitedHandover describes when a handover first became possible as far as the logs are concerned.
-type awaitedHandover struct {
-	since time.Time
-	index uint64 // of the cluster state
-}
 
 // viewsReported reports whether the last report of a partition's primary describes its views as of a cluster state, or a later one.
 func (r *planRound) viewsReported(cfg *internalv1.PartitionConfig, index uint64) bool {
@@ -35,28 +28,21 @@ func (o *outlook) viewLag(cfg *internalv1.PartitionConfig, id string) *internalv
 	return nil
 }
 
-// lacksViews reports whether a replica lacks view state that cannot be recomputed. Under a primary of release 0.4, any state may be such.
+// lacksViews reports whether a replica lacks view state that cannot be recomputed.
 func (o *outlook) lacksViews(cfg *internalv1.PartitionConfig, id string) bool {
-	if !o.needs[cfg.Primary].GetListsLagging() {
-		return id != cfg.Primary && o.progress[progressKey{cfg.Id, id}].GetViewsBehind()
-	}
 	return o.viewLag(cfg, id).GetLacks() != 0
 }
 
-// awaitViews reports whether a handover waits until the replica has the views' state. A primary of release 0.4 does not report whether a copy
-// can ever finish, so the wait for it is bounded. The new primary then fetches the state, and keepsViewState protects its source.
+// awaitViews reports whether a handover waits until the replica has the views' state.
 func (r *planRound) awaitViews(cfg *internalv1.PartitionConfig, id string) bool {
 	key := progressKey{cfg.Id, id}
-	awaited, ok := r.awaited[key]
+	since, ok := r.awaited[key]
 	if !ok {
-		awaited = awaitedHandover{since: r.o.now, index: r.st.Index}
-		r.awaited[key] = awaited
+		since = r.st.Index
+		r.awaited[key] = since
 	}
 	// A report lists only lagging replicas, so one from before the replica was added proves nothing.
-	waits := !r.viewsReported(cfg, awaited.index) || r.o.viewLag(cfg, id) != nil
-	if !waits && !r.o.needs[cfg.Primary].GetListsLagging() {
-		waits = r.o.progress[key].GetViewsBehind() && r.o.now.Sub(awaited.since) < r.cfg.ViewsLimit
-	}
+	waits := !r.viewsReported(cfg, since) || r.o.viewLag(cfg, id) != nil
 	r.awaitsReport = r.awaitsReport || waits
 	return waits
 }

@@ -11,7 +11,7 @@ import (
 
 // TestMoveWaitsForViewState moves the only replica of a partition from a to b.
 func TestMoveWaitsForViewState(t *testing.T) {
-	for _, ending := range []string{"fetched", "fetched after a restart", "gone", "earlier release"} {
+	for _, ending := range []string{"fetched", "fetched after a restart", "gone"} {
 		t.Run(ending, func(t *testing.T) {
 			r := startMoves(t, 1, 1, newRand(t))
 			r.join("b")
@@ -27,7 +27,7 @@ func TestMoveWaitsForViewState(t *testing.T) {
 				}
 			}
 			expect("before the primary reports on the new replica", "a", "a", "b")
-			r.o.needs["a"] = &internalv1.ReplicaNeeds{Index: r.st.Index, ListsLagging: true, Lagging: []*internalv1.LaggingReplica{{Node: "b"}}}
+			r.o.needs["a"] = &internalv1.ReplicaNeeds{Index: r.st.Index, Lagging: []*internalv1.LaggingReplica{{Node: "b"}}}
 			r.o.now = r.o.now.Add(24 * time.Hour)
 			expect("while the state is being copied", "a", "a", "b")
 			r.o.needs["a"].Lagging = nil
@@ -44,8 +44,6 @@ func TestMoveWaitsForViewState(t *testing.T) {
 				r.o.gone["a"] = true
 				expect("while the old primary is gone", "b", "a", "b")
 				r.do(&internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: "a", Force: true}}})
-			case "earlier release":
-				r.o.needs["b"] = nil
 			default:
 				r.o.needs["b"].Replicas = nil
 			}

@@ -220,7 +220,7 @@ func (s *Shipper) FetchValue(v *graph.View, key []byte, node ids.NodeID) ([]byte
 	defer cancel()
 	stalled := time.AfterFunc(fetchTimeout, cancel)
 	defer stalled.Stop()
-	stream, err := s.fetch(ctx, &Recovery{Key: shardOf(key), View: v}, node, true, key) // release 0.4 sends only its mark
+	stream, err := s.fetch(ctx, &Recovery{Key: shardOf(key), View: v}, node, true, key)
 	if err != nil {
 		return nil, err
 	}
