@@ -64,7 +64,7 @@ func TestEditedStream(t *testing.T) {
 		Stream: &millracev1.Stream{Name: "s"}, CreatedTick: 1, Sql: "x", NextNumber: 2, Internal: true, Configs: map[string]string{"a": "b"}, Connector: &internalv1.Connector{Type: "pg"},
 		Comments: map[string]string{"": "c"}, NumbersSet: 3, Uniques: []*internalv1.UniqueDef{{Id: 1}}, References: []*internalv1.ForeignKeyDef{{Id: 2}}, Temporary: &internalv1.Session{Node: "n"},
 		ConstraintComments: map[string]string{"": "k"}, KeyName: "p", ChangelogOf: 4, Widening: &internalv1.TableWidening{},
-		LaterFunctions: []*internalv1.LaterFunction{{Function: 5}}, VacuumTick: 6, JsonbColumns: []uint32{1}, UncorrectedColumns: []uint32{2}, MaxAheadSince: 7, Renames: 8, FormerNames: []string{"f"}, TruncatedTick: 9, ForQueue: true,
+		LaterFunctions: []*internalv1.LaterFunction{{Function: 5}}, VacuumTick: 6, JsonbColumns: []uint32{1}, UncorrectedColumns: []uint32{2}, Unmigrated: true, MaxAheadSince: 7, Renames: 8, FormerNames: []string{"f"}, TruncatedTick: 9, ForQueue: true,
 		Truncated: &internalv1.TruncatedRecords{Records: 10},
 	}
 	fields := def.ProtoReflect().Descriptor().Fields()

@@ -153,7 +153,6 @@ func followColumnChanges(w *workingState, cmd header, res *internalv1.CommandRes
 	}
 	def.Uniques = withConditions(def.Uniques, c.Conditions)
 	def.LaterFunctions = keptLaterFunctions(def, old, c.Changes)
-	def.JsonbColumns = keptJSONBColumns(def, c.Changes)
 	moveComments(def.Comments, c.Changes)
 	return moveSequences(w, cmd, res, old.Id, c.Changes)
 }

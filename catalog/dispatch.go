@@ -72,7 +72,7 @@ func applyToCounters(w *workingState, cmd header, res *internalv1.CommandResult,
 func applyToCluster(w *workingState, cmd header, res *internalv1.CommandResult, command *internalv1.Command) error {
 	switch op := command.Op.(type) {
 	case *internalv1.Command_RaiseVersion:
-		raiseVersion(w, cmd, op.RaiseVersion)
+		raiseVersion(w, cmd)
 		return nil
 	case *internalv1.Command_SetArchive:
 		return setArchive(w, cmd, op.SetArchive)

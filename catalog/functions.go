@@ -50,8 +50,8 @@ func createFunction(w *workingState, cmd header, res *internalv1.CommandResult, 
 			}
 		}
 		def := w.editFunction(functionIndex(w.st, old.id))
-		// Only ALTER FUNCTION, which keeps the body, supplies these three.
-		def.LaterFunctions, def.NoBigint, def.Reads = slices.Clone(c.Def.LaterFunctions), c.Def.NoBigint, proto.CloneOf(c.Def).Reads
+		// Only ALTER FUNCTION, which keeps the body, supplies these two.
+		def.LaterFunctions, def.Reads = slices.Clone(c.Def.LaterFunctions), proto.CloneOf(c.Def).Reads
 		def.Sql, def.Body, def.DependsOn = c.Def.Sql, c.Def.Body, slices.Clone(inputs)
 		res.ObjectId = old.id
 		return nil

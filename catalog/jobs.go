@@ -190,6 +190,8 @@ func updateJob(w *workingState, cmd header, res *internalv1.CommandResult, c *in
 		}
 		_, err := applyChanges(w, cmd, c.Changes, job.Owner)
 		return err
+	case c.Action == internalv1.UpdateJob_ACTION_RECORD && job.Upgrade != nil:
+		recordUpgrade(w, job, c)
 	case c.Action == internalv1.UpdateJob_ACTION_FAIL && c.Error != nil:
 		job.Undone = job.State == jobUndoing
 		beginUndo(job, c.Error)
@@ -279,7 +281,7 @@ func reconcileJobs(w *workingState, cmd header, old *internalv1.ClusterState, co
 			continue
 		}
 		job.State, job.Error, job.FinishedUs = state, boundedError(why), int64(cmd.TimeUs)
-		job.Plan, job.Unvalidated = nil, nil
+		job.Plan, job.Unvalidated, job.Upgrade = nil, nil, nil
 		w.st.FinishedJobs = append(slices.Clone(w.st.FinishedJobs[max(0, len(w.st.FinishedJobs)-maxFinishedJobs+1):]), job)
 	}
 	w.st.Jobs = unfinished
@@ -298,7 +300,7 @@ func jobOutcome(st *internalv1.ClusterState, command *internalv1.Command, job *i
 	case job.State == jobUndoing:
 	case isImplied(job):
 		return impliedOutcome(st, command, job, objectExists)
-	case !objectExists && job.Kind != internalv1.Job_KIND_APPLY_PROJECT && job.Kind != internalv1.Job_KIND_ERASE: // the files still have the erased records
+	case !objectExists && job.Kind != internalv1.Job_KIND_UPGRADE && job.Kind != internalv1.Job_KIND_APPLY_PROJECT && job.Kind != internalv1.Job_KIND_ERASE: // the files still have the erased records
 		return jobCanceled, errDropped(job)
 	case int(job.Step) == len(job.Steps) && !rebuilding():
 		return jobSucceeded, nil

@@ -1,48 +1,39 @@
 package catalog
 
 import (
-	"cmp"
 	"math"
 	"slices"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // This file migrates the objects of earlier releases. RaiseVersion does so in a running cluster, and Restore in the catalog of a backup.
 
 // raiseVersion migrates the objects to the command's version. Apply stores the version itself.
-func raiseVersion(w *workingState, cmd header, c *internalv1.RaiseVersion) {
+func raiseVersion(w *workingState, cmd header) {
 	w.changed = cmd.Version > w.st.Version
-	migrate(w, cmd, cmd.Version, c.LenientBelow)
-	keepEarlierRules(w, cmd.Version, c.Skipped_18)
+	migrate(w, cmd, cmd.Version)
 }
 
-// LenientBelow returns the ID below which a state's objects keep the HTTP ingest rules of 0.2.0. It is 0 for a state of 0.3.0 or later, which
-// does not record the release that created an object.
-func LenientBelow(st *internalv1.ClusterState) uint64 {
-	if ReachedVersion17(st) {
-		return 0
+// migrate adapts the existing objects to each release that an upgrade or a restore passes on its way to a version.
+func migrate(w *workingState, cmd header, version uint32) {
+	if w.st.Version <= release03 && version > release03 {
+		migrateFrom03(w, cmd)
 	}
-	return st.NextObjectId
+	if w.st.Version <= release05 && version > release05 {
+		clearEarlierRules(w)
+		startUpgrade(w, cmd)
+	}
 }
 
-// migrate adapts existing objects when an upgrade or a restore raises the state past 0.3.0.
-func migrate(w *workingState, cmd header, version uint32, lenientBelow uint64) {
-	if w.st.Version > release03 || version <= release03 {
-		return
-	}
-	for at, s := range w.st.Streams {
-		if s.Stream.Id < lenientBelow && !isLane(s) && !s.Internal {
-			def := editStream(s)
-			def.Stream.LenientIngest = true
-			setStream(w, at, def)
-		}
+func migrateFrom03(w *workingState, cmd header) {
+	for _, s := range w.st.Streams {
 		if of := viewIndex(w.st, s.ChangelogOf); of >= 0 {
 			followOwner(w.st, w.privileges, w.st.Views[of].Name)
 			_ = widenChangeStream(w, cmd, s.ChangelogOf, w.st.Views[of].Columns) // an upgrade cannot be rejected; the stream then keeps its columns
 		}
 	}
-	w.st.MigratedBelow = w.st.NextObjectId
 	recordImpliedJobs(w, cmd)
 	startRepairs(w, cmd)
 }
@@ -63,83 +54,79 @@ func startRepairs(w *workingState, cmd header) {
 	}
 }
 
-// keepEarlierRules marks the objects whose behavior 0.4.0 or 0.5.0 would change, when the state is raised past 0.4.0. skipped says that the
-// cluster has never run that release.
-func keepEarlierRules(w *workingState, version uint32, skipped bool) {
-	if w.st.Version > release04 || version <= release04 {
-		return
-	}
-	keepJavaScriptNumbers(w, skipped)
+// clearEarlierRules resets the flags by which 0.5.0 kept the behavior of older objects. Nothing else reads them.
+func clearEarlierRules(w *workingState) {
+	w.st.MigratedBelow = 0
 	for at, s := range w.st.Streams {
-		var columns []uint32
-		for i, c := range s.Stream.Columns {
-			if c.Json {
-				columns = append(columns, cmp.Or(c.Number, uint32(i+1)))
-			}
-		}
-		if !skipped || s.Stream.Id >= w.st.MigratedBelow {
-			columns = nil
-		}
-		if generated := UncorrectedColumns(w.st, s); (columns != nil || generated != nil) && !isLane(s) {
+		if s.Stream.LenientIngest || len(s.JsonbColumns)+len(s.UncorrectedColumns) > 0 {
 			def := editStream(s)
-			def.JsonbColumns, def.UncorrectedColumns = columns, generated
+			def.Stream.LenientIngest, def.JsonbColumns, def.UncorrectedColumns = false, nil, nil
 			setStream(w, at, def)
 		}
 	}
-}
-
-// UncorrectedColumns returns the numbers of the generated columns, including those of expression indexes, whose stored values follow the rules
-// of 0.4.0. New rows must follow them too.
-func UncorrectedColumns(st *internalv1.ClusterState, s *internalv1.StreamDef) (numbers []uint32) {
-	if st.Version > release04 {
-		return s.UncorrectedColumns
-	}
-	for i, c := range s.Stream.Columns {
-		if c.Generated != "" {
-			numbers = append(numbers, cmp.Or(c.Number, uint32(i+1)))
-		}
-	}
-	return numbers
-}
-
-// keepJavaScriptNumbers sets FunctionDef.NoBigint. 0.4.0 did not record when it replaced a function, so after that release only the copy in an
-// older view proves that a definition is old.
-func keepJavaScriptNumbers(w *workingState, skipped bool) {
-	type definition struct {
-		id  uint64
-		sql string
-	}
-	old := map[definition]bool{}
-	for _, v := range w.st.Views {
-		for _, f := range v.Calls {
-			if v.Id < w.st.MigratedBelow {
-				old[definition{f.Id, f.Sql}] = true
-			}
-		}
-	}
 	for at, f := range w.st.Functions {
-		if skipped && f.Id < w.st.MigratedBelow || old[definition{f.Id, f.Sql}] {
-			w.editFunction(at).NoBigint = true
+		if f.NoBigint {
+			w.editFunction(at).NoBigint = false
 		}
 	}
 	for at, v := range w.st.Views {
 		for i, f := range v.Calls {
-			if old[definition{f.Id, f.Sql}] {
-				w.editView(at).Calls[i].NoBigint = true
+			if f.NoBigint {
+				w.editView(at).Calls[i].NoBigint = false
 			}
 		}
 	}
 }
 
-// keptJSONBColumns returns StreamDef.JsonbColumns without the columns whose type an ALTER has set.
-func keptJSONBColumns(def *internalv1.StreamDef, changes []*internalv1.ColumnChange) (kept []uint32) {
-	for i, c := range def.Stream.Columns {
-		set := slices.ContainsFunc(changes, func(ch *internalv1.ColumnChange) bool { return ch.Column == c.Name && ch.GetSetJson() })
-		if number := cmp.Or(c.Number, uint32(i+1)); c.Json && !set && slices.Contains(def.JsonbColumns, number) {
-			kept = append(kept, number)
+// startUpgrade starts the job that brings stored results under the current rules. It only records which objects exist. The leader decides which of
+// them are affected, so that the result of this command does not depend on the planner of the release that applies it.
+func startUpgrade(w *workingState, cmd header) {
+	for at, s := range w.st.Streams {
+		if len(s.Stream.PrimaryKey) > 0 && !s.Internal && hasExpressions(s) {
+			def := editStream(s)
+			def.Unmigrated = true
+			setStream(w, at, def)
 		}
 	}
-	return kept
+	upgrade := &internalv1.Upgrade{FirstId: w.st.NextObjectId}
+	for _, v := range w.st.Views {
+		upgrade.LastTick = max(upgrade.LastTick, v.CreatedTick)
+	}
+	addJob(w, cmd, &internalv1.Job{Kind: internalv1.Job_KIND_UPGRADE, Steps: []string{"migrate objects"}, Upgrade: upgrade})
+}
+
+func hasExpressions(s *internalv1.StreamDef) bool {
+	return len(s.Stream.Checks) > 0 || slices.ContainsFunc(s.Stream.Columns, func(c *millracev1.Column) bool { return c.Generated != "" }) ||
+		slices.ContainsFunc(s.Uniques, func(u *internalv1.UniqueDef) bool { return u.Where != nil })
+}
+
+// IsUnmigrated reports whether the generated columns of a table may have values that an earlier release has computed.
+func IsUnmigrated(st *internalv1.ClusterState, table *internalv1.StreamDef) bool {
+	return table.Unmigrated || !Upgraded(st)
+}
+
+// PredatesUpgrade reports whether a view has state that an earlier release has computed, and has not been continued since the upgrade began.
+func PredatesUpgrade(def *internalv1.ViewDef, upgrade *internalv1.Upgrade) bool {
+	return Ancestor(def) < upgrade.GetFirstId() && def.Inheritance.GetContinuedTick() <= upgrade.LastTick
+}
+
+// MaxFindings bounds Upgrade.Findings.
+const MaxFindings = 100
+
+// recordUpgrade stores the progress of the upgrade job.
+func recordUpgrade(w *workingState, job *internalv1.Job, c *internalv1.UpdateJob) {
+	if c.MigratedTable != 0 {
+		if at := streamIndex(w.st, c.MigratedTable); at >= 0 {
+			def := editStream(w.st.Streams[at])
+			def.Unmigrated = false
+			setStream(w, at, def)
+		}
+		return
+	}
+	job.Upgrade.Findings = nil
+	for _, f := range c.Findings[:min(len(c.Findings), MaxFindings)] {
+		job.Upgrade.Findings = append(job.Upgrade.Findings, &internalv1.UpgradeFinding{Object: f.Object, Text: cutReason(f.Text), Remedy: cutReason(f.Remedy)})
+	}
 }
 
 // NumberRange is the lowest and the highest stored value of a counter.

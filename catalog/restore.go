@@ -65,8 +65,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 		st.TopicsClusterId = st.ClusterId
 	}
 	w, cmd := newWorkingState(st), header{}
-	migrate(w, cmd, CurrentVersion, LenientBelow(st))
-	keepEarlierRules(w, CurrentVersion, !ReachedVersion18(st))
+	migrate(w, cmd, CurrentVersion)
 	st.Version, st.RestoredTick = CurrentVersion, uint64(r.At)
 	for _, s := range st.Streams {
 		keepIdentity(st, s.Connector, s.Stream.Id, r.At)

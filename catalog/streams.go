@@ -102,7 +102,7 @@ func editStream(s *internalv1.StreamDef) *internalv1.StreamDef {
 	return &internalv1.StreamDef{Stream: proto.CloneOf(s.Stream), CreatedTick: s.CreatedTick, Sql: s.Sql, NextNumber: s.NextNumber,
 		Internal: s.Internal, Configs: maps.Clone(s.Configs), Connector: s.Connector, Comments: maps.Clone(s.Comments), NumbersSet: s.NumbersSet,
 		Uniques: slices.Clone(s.Uniques), References: slices.Clone(s.References), Temporary: s.Temporary, ConstraintComments: maps.Clone(s.ConstraintComments),
-		JsonbColumns: s.JsonbColumns, UncorrectedColumns: s.UncorrectedColumns,
+		JsonbColumns: s.JsonbColumns, UncorrectedColumns: s.UncorrectedColumns, Unmigrated: s.Unmigrated,
 		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening, LaterFunctions: slices.Clone(s.LaterFunctions), VacuumTick: s.VacuumTick,
 		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames, TruncatedTick: s.TruncatedTick, ForQueue: s.ForQueue,
 		Truncated: s.Truncated}

@@ -62,12 +62,6 @@ func AwaitsMigration(st *internalv1.ClusterState) bool {
 	return st.ClusterId != "" && st.Version < PreviousVersion
 }
 
-// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 0.3.0.
-func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= release03 }
-
-// ReachedVersion18 is ReachedVersion17 for the rules and stored formats of 0.4.0.
-func ReachedVersion18(st *internalv1.ClusterState) bool { return st.GetVersion() >= release04 }
-
 // RequireUpgrade returns an error that names the feature unless the cluster is Upgraded. The coordinator's method of the same name also names the
 // node that is not upgraded.
 func RequireUpgrade(st *internalv1.ClusterState, feature string) error {

@@ -96,10 +96,10 @@ func TestOlderStates(t *testing.T) {
 			raise := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{}}}
 			st := apply(old, raise)
 			want := proto.CloneOf(old)
-			want.Version, want.Index, want.MigratedBelow = CurrentVersion, old.Index+1, old.NextObjectId
-			want.Jobs, want.LastJobId = st.Jobs, st.LastJobId // the inspections of altered tables
+			want.Version, want.Index = CurrentVersion, old.Index+1
+			want.Jobs, want.LastJobId = st.Jobs, st.LastJobId // the upgrade, and the inspections of altered tables
 			for _, s := range want.Streams {
-				s.UncorrectedColumns = UncorrectedColumns(old, s)
+				s.Unmigrated = len(s.Stream.PrimaryKey) > 0 && !s.Internal && hasExpressions(s)
 			}
 			if !proto.Equal(st, want) || !Upgraded(st) {
 				t.Errorf("after the upgrade the state is %v, want %v", st, want)

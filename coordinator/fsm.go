@@ -23,8 +23,6 @@ type fsm struct {
 	record  func(*internalv1.RaftHistory) error // if not nil, called with each history before its state is published
 
 	state atomic.Pointer[internalv1.ClusterState]
-	// lenientBelow is the highest catalog.LenientBelow of the states since the start, including those of the log's replay.
-	lenientBelow atomic.Uint64
 	// changedAt is the index of the last entry that changed the state. It is stored after the state, and a snapshot leaves it as it is.
 	changedAt atomic.Uint64
 	// raised has capacity 1, and is signaled after a RaiseVersion has changed the state.
@@ -116,7 +114,6 @@ func (f *fsm) publish(st *internalv1.ClusterState) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.lenientBelow.Store(max(f.lenientBelow.Load(), catalog.LenientBelow(st)))
 	f.state.Store(st)
 	close(f.moved)
 	f.moved = make(chan struct{})

@@ -127,8 +127,7 @@ func (c *Coordinator) raiseVersionTo(ctx context.Context, to uint32) error {
 	if st.Version >= to {
 		return nil
 	}
-	raise := &internalv1.RaiseVersion{LenientBelow: c.fsm.lenientBelow.Load(), Skipped_18: !catalog.ReachedVersion18(st)}
-	cmd := &internalv1.Command{Version: to, Op: &internalv1.Command_RaiseVersion{RaiseVersion: raise}}
+	cmd := &internalv1.Command{Version: to, Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{}}}
 	if _, err := c.commit(ctx, cmd); err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func (n *Node) composeServices() {
 	})
 	runner := jobs.NewRunner(jobs.Deps{
 		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: n.replacer, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
-		Erasures: n.erasures, Projects: n.sessions, StatementTimeout: n.cfg.StatementTimeout,
+		Erasures: n.erasures, Projects: n.sessions, Upgrades: n.sessions, StatementTimeout: n.cfg.StatementTimeout,
 	})
 	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, runner.Run, n.eventTimes.Run,
 		func(ctx context.Context) error { return n.governor.RestoreKeys(ctx, n.sessions) })

@@ -43,13 +43,6 @@ type Expr struct {
 	Args  []Expr        `json:"args,omitempty"`
 	// Locale is how the expression and its arguments tell times; nil: as what it is an argument of, else in the standard one.
 	Locale *record.Locale `json:"locale,omitempty"`
-	// Altitudes lets an expression that ParsesGeoJSON drop altitudes. In earlier plans they stay errors, because a view must retract what it inserted.
-	Altitudes bool `json:"altitudes,omitempty" upgrade:"optional"`
-	// Corrected selects the current rules of a function for which HasCorrection holds. Stored plans without it keep the earlier ones.
-	Corrected bool `json:"corrected,omitempty" upgrade:"optional"`
-}
 
-// ParsesGeoJSON reports whether the expression converts its only argument, which may be GeoJSON, to a geometry.
-func (e *Expr) ParsesGeoJSON() bool {
-	return e.Type == record.Geometry && (e.Kind == ExprCast || e.Kind == ExprCall) && len(e.Args) == 1 && (e.Args[0].Type == record.Text || e.Args[0].Type == record.JSONB)
+	missing marks // see legacy.go
 }

@@ -4,7 +4,6 @@ import (
 	_ "embed"
 	"fmt"
 	"reflect"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -28,7 +27,12 @@ var previousTerms = sync.OnceValue(func() map[string]bool {
 // there is none. A node of that release would ignore an unknown field and compute a wrong result, so it must not receive such a plan.
 //
 // A field with the tag upgrade:"optional" is exempt. Ignoring it must not change any result.
-func (p *Plan) NewFeature() string { return newFeature(reflect.ValueOf(p), previousTerms()) }
+func (p *Plan) NewFeature() string {
+	if p.Version != AdHocVersion && p.HasExpr(func(e Expr) bool { return isCastToReal(e.Func, e.Args) && e.missing == 0 }) {
+		return "a cast to REAL in a view" // the nodes would round it differently
+	}
+	return newFeature(reflect.ValueOf(p), previousTerms())
+}
 
 func newFeature(v reflect.Value, known map[string]bool) string {
 	switch t := v.Type(); {
@@ -54,7 +58,7 @@ func newFeature(v reflect.Value, known map[string]bool) string {
 func newField(v reflect.Value, known map[string]bool) string {
 	e, _ := reflect.TypeAssert[Expr](v)
 	if e.Kind == ExprCall && e.isNewOverload(known) {
-		return fmt.Sprintf("the function %q", strings.TrimSuffix(e.Func, revision))
+		return fmt.Sprintf("the function %q", e.Func)
 	}
 	for i := range v.NumField() {
 		f, value := v.Type().Field(i), v.Field(i)
@@ -67,8 +71,7 @@ func newField(v reflect.Value, known map[string]bool) string {
 		}
 		// A JavaScript call has the name that the user gave the function.
 		if name, ok := reflect.TypeAssert[string](value); ok && e.Kind != ExprJavaScript && (f.Name == "Func" || v.Type() == reflect.TypeFor[WindowFunc]()) {
-			// A cast has the revision without a name.
-			if name, _ = Plain(name); name != "" && !known["name "+name] {
+			if !known["name "+name] {
 				return fmt.Sprintf("the function %q", name)
 			}
 		}
@@ -79,19 +82,15 @@ func newField(v reflect.Value, known map[string]bool) string {
 	return ""
 }
 
-// isNewOverload reports whether a call uses a signature or a revision that is not among the known terms.
+// isNewOverload reports whether a call uses a signature that is not among the known terms.
 func (e Expr) isNewOverload(known map[string]bool) bool {
-	name, latest := Plain(e.Func)
-	if latest && !known["revision "+name+"/"+strconv.Itoa(len(e.Args))] {
-		return true
-	}
 	types := make([]record.Type, len(e.Args))
 	for i, arg := range e.Args {
 		types[i] = arg.Type
 	}
 	// Polymorphic functions are not in the table, and are identified by their names alone.
-	called := signature(name, types)
-	for _, f := range Overloads(name) {
+	called := signature(e.Func, types)
+	for _, f := range Overloads(e.Func) {
 		if f.Signature() == called {
 			return !known["function "+called]
 		}

@@ -13,7 +13,7 @@ func TestNewFeature(t *testing.T) {
 	text := Expr{Kind: ExprCol, Type: record.Text}
 	p := &Plan{Version: Version, Order: []int{1}, Stages: []Stage{{Ops: []Op{
 		{Kind: OpFilter, Filter: &Filter{Pred: Expr{Kind: ExprNot, Args: []Expr{{Kind: ExprCall, Func: "eq", Args: []Expr{text, text}}}}}},
-		{Kind: OpProject, Project: &Project{Exprs: []Expr{{Kind: ExprCall, Func: "to_date" + revision, Args: []Expr{text, text}}}}},
+		{Kind: OpProject, Project: &Project{Exprs: []Expr{{Kind: ExprCall, Func: "to_date", Args: []Expr{text, text}}}}},
 		{Kind: OpAggregate, Aggregate: &Aggregate{Packed: true, Aggs: []Agg{{Func: AggArrayAgg}}}},
 		{Kind: OpWindow, Window: &Window{Funcs: []WindowFunc{{Name: "lag"}}}},
 	}}}}
@@ -26,7 +26,6 @@ func TestNewFeature(t *testing.T) {
 		"field Aggregate.Packed":      `the plan option "packed"`,
 		"name lag":                    `the function "lag"`,
 		"function eq(text, text)":     `the function "eq"`,
-		"revision to_date/2":          `the function "to_date"`,
 		"function eq(bigint, bigint)": "",
 		"field Aggregate.Rows":        "",
 	} {

@@ -47,12 +47,11 @@ func (e *Expr) local() bool {
 	case ExprCast:
 		return LocalCast(e.Args[0].Type, e.Type)
 	case ExprCall:
-		name, _ := Plain(e.Func)
 		types := []record.Type{e.Type}
 		for i := range e.Args {
 			types = append(types, e.Args[i].Type)
 		}
-		return localFunctions[name] && anyLocal(types) || IsZonedPath(name)
+		return localFunctions[e.Func] && anyLocal(types) || IsZonedPath(e.Func)
 	}
 	return false
 }

@@ -349,11 +349,16 @@ type Frame struct {
 	Start FrameBound `json:"start"`
 	End   FrameBound `json:"end"`
 	// Zone is the time zone in which the days and months of the bounds are counted. It is empty for UTC, and always in a view.
-	Zone string `json:"zone,omitempty"`
-	// Calendar says that a bound can be earlier than that of a preceding row: one month after January 30 at 23:00 is later than one month after
-	// January 31 at 01:00. As in PostgreSQL, the bound then stays where it was. Plans of 0.4.0 lack it.
-	Calendar bool      `json:"calendar,omitempty"`
-	Exclude  Exclusion `json:"exclude,omitempty"`
+	Zone    string    `json:"zone,omitempty"`
+	Exclude Exclusion `json:"exclude,omitempty"`
+
+	outdated bool // see legacy.go
+}
+
+// FollowsCalendar reports whether a bound can be earlier than that of a preceding row: one month after January 30 at 23:00 is later than one month
+// after January 31 at 01:00. As in PostgreSQL, the bound then stays where it was.
+func (f *Frame) FollowsCalendar() bool {
+	return f.Start.Interval.Months|f.End.Interval.Months != 0 || f.Zone != ""
 }
 
 // Unnest appends, for each row, the elements of a set-returning function of its columns: Func is "unnest" (one array; the element),
@@ -369,8 +374,8 @@ type Unnest struct {
 	Ordinality bool         `json:"ordinality,omitempty"`
 	// Locale is how the functions themselves tell times; their arguments have their own.
 	Locale *record.Locale `json:"locale,omitempty"`
-	// Corrected is Expr.Corrected for the functions themselves.
-	Corrected bool `json:"corrected,omitempty" upgrade:"optional"`
+
+	missing marks // see legacy.go
 }
 
 // Series is generate_series(Start, now(), Step) in a view: a TimestampTZ, and with Ordinality a BigInt from 1. Each element appears

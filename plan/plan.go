@@ -27,10 +27,6 @@ const MaxViewStages = 200
 // AdHocVersion takes the place of Version in the plans of ad-hoc queries and of conditions.
 const AdHocVersion = 2
 
-// RevisionIdleness is the Plan.Revision from which an idle stream does not hold back the watermark of other streams, and a pause
-// of all partitions does not leave some of them idle afterwards. Package sql also applies more rewrites to such views.
-const RevisionIdleness = 1
-
 func anyExpr(stages []Stage, is func(Expr) bool) bool {
 	return slices.ContainsFunc(stages, func(s Stage) bool {
 		return slices.ContainsFunc(s.Ops, func(op Op) bool { return slices.ContainsFunc(op.exprs(), func(e *Expr) bool { return is(*e) }) })
@@ -80,11 +76,25 @@ func (op *Op) appendExprs(out []*Expr) []*Expr {
 	return slices.DeleteFunc(out, func(e *Expr) bool { return e == nil })
 }
 
+// SetLenient sets Op.Lenient in all operators of an ad hoc plan, so that it holds however the plan is divided among nodes.
+func (p *Plan) SetLenient() {
+	for _, s := range p.Stages {
+		setLenient(s.Ops)
+	}
+}
+
+func setLenient(ops []Op) {
+	for i := range ops {
+		ops[i].Lenient = true
+		setLenient(ops[i].nested())
+	}
+}
+
 // Plan is what a statement means. Nobody changes it once it is made.
 type Plan struct {
 	Version int     `json:"version"`
 	Stages  []Stage `json:"stages"` // stage i reads only scans and stages before it
-	// Revision is the set of rules by which a view was planned. The view keeps them, because its state depends on them.
+	// Revision identifies the planner that made the plan of a view; see legacy.go. It does not change how the plan runs.
 	Revision int `json:"revision,omitempty"`
 	// Output is the columns of the last stage, with the names that the user sees.
 	Output record.Schema `json:"output"`
@@ -104,6 +114,12 @@ type Plan struct {
 	Joins []JoinChoice `json:"joins,omitempty"`
 	// JoinCost estimates the work of those joins, in stored rows. It is known only right after planning.
 	JoinCost float64 `json:"-"`
+	// NewestWindow says that the query of an alert was restricted to its newest window.
+	NewestWindow bool `json:"newest_window,omitempty" upgrade:"optional"`
+	// SharedLabels says that the labels of an alert do not identify the rows of its query, so the plan keeps one row for each instance.
+	SharedLabels bool `json:"shared_labels,omitempty" upgrade:"optional"`
+	// FiltersAfterGrouping says that conditions on a grouping's keys were kept above it, so the view also stores the groups that they exclude.
+	FiltersAfterGrouping bool `json:"filters_after_grouping,omitempty" upgrade:"optional"`
 	// Notes is what the planner did to the query and why, for EXPLAIN.
 	Notes []string `json:"notes,omitempty"`
 	// Order is by which columns of the last stage the node that was asked puts a small result of an ad-hoc query in order that has no ORDER BY, as
@@ -611,5 +627,6 @@ func Unmarshal(b []byte) (*Plan, error) {
 	if p.Version < 1 {
 		return nil, errors.New("plan: the version is missing")
 	}
+	p.readNotes()
 	return p, nil
 }

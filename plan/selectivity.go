@@ -7,7 +7,7 @@ const GroupSelectivity = 0.25
 
 // callSelectivity guesses for which part of the rows a function with a number of arguments is true.
 func callSelectivity(name string, args int) float64 {
-	switch name, _ = Plain(name); name {
+	switch name {
 	case "eq", "like", "ilike", "starts_with", TextSearch, TextMatch, "ts_match_vq":
 		return 0.05
 	case "any_eq":

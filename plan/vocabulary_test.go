@@ -2,6 +2,7 @@ package plan
 
 import (
 	"flag"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -44,8 +45,10 @@ func vocabulary(t *testing.T) map[string]bool {
 	for _, f := range Functions() {
 		terms["function "+f.Signature()], terms["name "+f.Name] = true, true
 	}
-	for call := range revised {
-		terms["revision "+call] = true
+	for name, args := range revised {
+		for n := args[0]; n <= args[1]; n++ {
+			terms[fmt.Sprintf("revision %s/%d", name, n)] = true
+		}
 	}
 	inspect(t, ".", func(n ast.Node) {
 		switch n := n.(type) {
@@ -58,7 +61,7 @@ func vocabulary(t *testing.T) map[string]bool {
 					}
 					for _, name := range names {
 						if f.Tag == nil && f.Names == nil || f.Tag != nil && !strings.Contains(f.Tag.Value, `json:"-"`) {
-							terms["field "+n.Name.Name+"."+name.Name] = true
+							terms["field "+strings.TrimPrefix(n.Name.Name, "stored")+"."+name.Name] = true
 						}
 					}
 				}

@@ -288,7 +288,7 @@ func (d Declared) HasReal() bool {
 // PostgreSQL prints for it.
 func (d Declared) Fit(buf []byte, v *Value) ([]byte, error) { return d.fit(buf, v, false) }
 
-// FitExact is Fit, except that it keeps a number that a REAL holds exactly, such as 19.989999771118164 for 19.99. Records and plans from before 0.6.0
+// FitExact is Fit, except that it keeps a number that a REAL holds exactly, such as 19.989999771118164 for 19.99. Records without Reading.ShortestReals
 // need that, because views must retract the values that they have inserted.
 func (d Declared) FitExact(buf []byte, v *Value) ([]byte, error) { return d.fit(buf, v, true) }
 

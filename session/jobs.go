@@ -41,3 +41,16 @@ func (srv *Server) RefreshChanges(ctx context.Context, job *internalv1.Job, chan
 func (srv *Server) InspectTable(ctx context.Context, job *internalv1.Job) error {
 	return srv.forJob(job).alter.InspectTable(ctx, job)
 }
+
+// MigrateTable implements jobs.Upgrades.
+func (srv *Server) MigrateTable(ctx context.Context, log uint64) (*internalv1.UpgradeFinding, error) {
+	c := srv.catalog.Snapshot()
+	owner := c.Policy.Owner(access.Object{Class: access.Relation, Name: c.NameOf(log)})
+	s := srv.forJob(&internalv1.Job{Object: log, Owner: owner})
+	return s.alter.MigrateTable(s.reader.LimitMemory(ctx), log)
+}
+
+// MigrateViews implements jobs.Upgrades.
+func (srv *Server) MigrateViews(ctx context.Context, upgrade *internalv1.Upgrade) ([]*internalv1.UpgradeFinding, error) {
+	return Own(srv).ddl.MigrateViews(ctx, upgrade)
+}

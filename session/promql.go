@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/access"
@@ -135,14 +133,8 @@ func (s *Session) AppendSamples(ctx context.Context, stream string, samples *sam
 	return s.AppendRecords(ctx, stream, records)
 }
 
-// placesBySeries reports whether the series of a sample chooses its partition. With few targets, that leaves partitions empty, which keeps operators
-// from discarding state by the watermark. A view of an earlier release may rely on that, so its stream continues to use all partitions in turn.
+// placesBySeries reports whether the series of a sample chooses its partition.
 func placesBySeries(c *catalogcache.Snapshot, stream string) bool {
 	o := c.ByName[stream]
-	if o == nil || !sample.IsStream(o.Stream) || o.Stream.Key != "" {
-		return false
-	}
-	return o.ID >= c.State.MigratedBelow || !slices.ContainsFunc(c.Graph.Affected(depgraph.Input, o.ID), func(n depgraph.Node) bool {
-		return n.IsMaterialized() && n.ID < c.State.MigratedBelow
-	})
+	return o != nil && sample.IsStream(o.Stream) && o.Stream.Key == ""
 }

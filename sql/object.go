@@ -65,9 +65,8 @@ type Object struct {
 	Functions *syntax.Functions
 	// LaterFunctions has the IDs of the functions that those expressions must not call, by the expression's text.
 	LaterFunctions map[string][]uint64
-	JSONBColumns   []uint32 // see SentAsJSONB
-	// UncorrectedColumns has the numbers of the generated columns that ignore plan.HasCorrection, and use tree.Analysis.KeepsPadding.
-	UncorrectedColumns []uint32
+	// Unmigrated says that the upgrade has yet to recompute the generated columns of a table.
+	Unmigrated bool
 	// DependsOn has the IDs of the objects that a view used when it was defined. Text calls no other user-defined functions.
 	DependsOn []uint64
 
@@ -197,12 +196,6 @@ func (o *Object) ReportedKind(i int) record.DeclaredKind {
 		return o.Plan.Reported[i].Kind
 	}
 	return record.DeclaredNothing
-}
-
-// SentAsJSONB reports whether the i-th column is a JSON column from before 0.4.0. The catalog calls it json, but results call it jsonb.
-func (o *Object) SentAsJSONB(i int) bool {
-	columns := o.Stream.GetColumns()
-	return i < len(columns) && slices.Contains(o.JSONBColumns, cmp.Or(columns[i].Number, uint32(i+1)))
 }
 
 // ReportedColumns returns the columns of a stream, table or materialized view with the types that clients see.

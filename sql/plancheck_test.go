@@ -287,8 +287,7 @@ func checkExpr(e *plan.Expr, in record.Schema) error {
 			ok = ok && t == e.Type && len(e.Args) == 0
 			break
 		}
-		name, _ := plan.Plain(e.Func)
-		ok = ok && slices.ContainsFunc(signatures[name], func(f plan.Function) bool {
+		ok = ok && slices.ContainsFunc(signatures[e.Func], func(f plan.Function) bool {
 			if f.Result != e.Type || len(e.Args) != len(f.Args) && (!f.Variadic || len(e.Args) < len(f.Args)) {
 				return false
 			}

@@ -140,7 +140,7 @@ func (c *Snapshot) addStream(s *internalv1.StreamDef) {
 		return
 	}
 	o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Configs: s.Configs, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
-	o.LaterFunctions, o.JSONBColumns = laterFunctions(s), s.JsonbColumns
+	o.LaterFunctions = laterFunctions(s)
 	if t := c.Streams[ids.StreamID(s.Stream.Log)]; t != nil { // topics have lower ids than what reads them
 		o.Topic = t.Stream.Name
 	}
@@ -277,8 +277,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	if v.Table != 0 {
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
 		o.Functions, o.LaterFunctions = c.functions.all, laterFunctions(c.Streams[ids.StreamID(v.Table)])
-		o.JSONBColumns = c.Streams[ids.StreamID(v.Table)].JsonbColumns
-		o.UncorrectedColumns = catalog.UncorrectedColumns(c.State, c.Streams[ids.StreamID(v.Table)])
+		o.Unmigrated = catalog.IsUnmigrated(c.State, c.Streams[ids.StreamID(v.Table)])
 		o.Stream = formats.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
 		o.Connector = ConnectorOf(c.Streams[ids.StreamID(v.Table)].Connector)
 		c.setKeys(o, c.Streams[ids.StreamID(v.Table)])

@@ -65,7 +65,7 @@ func (c *Snapshot) parseFunction(def *internalv1.FunctionDef) *syntax.Function {
 	sql.PinFunction(f, func(id uint64) bool {
 		return slices.Contains(def.LaterFunctions, id) || f.Atomic && !slices.Contains(depgraph.InputsOf(def), id)
 	})
-	f.Renamed, f.NoBigInt = len(def.Reads) > 0, def.NoBigint
+	f.Renamed = len(def.Reads) > 0
 	return f
 }
 

@@ -288,7 +288,7 @@ func (x *analysis) ofAlert() (out []caveat) {
 	if x.view.Kind != syntax.ObjectAlert {
 		return nil
 	}
-	if slices.Contains(x.view.Plan.Notes, planner.NoteSharedLabels) {
+	if x.view.Plan.SharedLabels {
 		out = append(out, caveat{reason: "the alert keeps one of the rows that have the same labels", fewer: true})
 	}
 	if hasOp(x.view.Plan, func(op plan.Op) bool { return op.Alert != nil && op.Alert.On != 0 }) {

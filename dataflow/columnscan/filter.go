@@ -104,14 +104,14 @@ var cheapFunctions = []string{
 
 // narrow makes e an expression over its only column, which it stores in column. It returns false if there are several, or e is not cheap.
 func narrow(e *plan.Expr, column *int) bool {
-	switch name, _ := plan.Plain(e.Func); e.Kind {
+	switch e.Kind {
 	case plan.ExprCol:
 		if *column >= 0 && *column != e.Col {
 			return false
 		}
 		*column, e.Col = e.Col, 0
 	case plan.ExprCall:
-		if !slices.Contains(cheapFunctions, name) {
+		if !slices.Contains(cheapFunctions, e.Func) {
 			return false
 		}
 	case plan.ExprCast:

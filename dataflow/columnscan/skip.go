@@ -109,8 +109,7 @@ func testOfCall(function string, subject *plan.Expr, args []plan.Expr) test {
 			return !slices.ContainsFunc(pieces, func(piece []byte) bool { return !mayContain(piece) })
 		})
 	case function == plan.TextSearch && isText && len(args) == 2:
-		// The uncorrected syntax matches at least the same texts.
-		if query, err := textsearch.Parse(textsearch.Syntax(args[1].Const.Bytes, false), v.Bytes); err == nil {
+		if query, err := textsearch.Parse(string(args[1].Const.Bytes), v.Bytes); err == nil {
 			return testOfWords(subject, query.Possible)
 		}
 	case function == plan.TextMatch && isText && len(args) == 2:

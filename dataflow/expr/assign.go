@@ -8,16 +8,13 @@ import (
 )
 
 // assignImpls is assign(value, declaration): what a column that was declared so takes of a value that INSERT or UPDATE gives it.
-// assignRevised is its revision; see plan.Revise.
-var assignImpls, assignRevised = assignFunctions(record.Declared.FitExact), assignFunctions(record.Declared.Fit)
+var assignImpls = assignFunctions()
 
-type fitFunc func(record.Declared, []byte, *record.Value) ([]byte, error)
-
-func assignFunctions(rule fitFunc) map[string]kernel.Impl {
+func assignFunctions() map[string]kernel.Impl {
 	out := map[string]kernel.Impl{}
 	for _, f := range plan.Functions() {
 		if f.Name == "assign" {
-			out[f.Signature()] = kernel.Impl{New: func() kernel.Func { return (&assignKernel{rule: rule}).assign }}
+			out[f.Signature()] = kernel.Impl{New: func() kernel.Func { return new(assignKernel).assign }}
 		}
 	}
 	return out
@@ -25,7 +22,6 @@ func assignFunctions(rule fitFunc) map[string]kernel.Impl {
 
 // assignKernel remembers the declaration that was read last.
 type assignKernel struct {
-	rule  fitFunc
 	text  string
 	limit record.Declared
 	buf   []byte
@@ -51,6 +47,6 @@ func (k *assignKernel) fit(v *record.Value, declaration []byte) (err error) {
 		}
 		k.text, k.limit = string(declaration), limit
 	}
-	k.buf, err = k.rule(k.limit, k.buf[:0], v)
+	k.buf, err = k.limit.Fit(k.buf[:0], v)
 	return err
 }

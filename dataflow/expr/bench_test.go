@@ -86,7 +86,7 @@ func BenchmarkBids(b *testing.B) {
 		{"directory", benchCall(record.Text, "split_part", exprtest.Column(s, 2), text("/"), exprtest.Integer(5))},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			e, err := Compile(exprtest.Revised(c.e), s, Statement{}, kernel.NewFaults(kernel.Live))
+			e, err := Compile(&c.e, s, Statement{}, kernel.NewFaults(kernel.Live))
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"github.com/millrace/millrace/dataflow/expr/geofn"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/fault"
@@ -94,9 +93,6 @@ func (c *compiler) compile(e *plan.Expr, depth int) (kernel.Expression, error) {
 
 // combine makes the expression of e over its compiled arguments.
 func (c *compiler) combine(e *plan.Expr, args []kernel.Expression) (kernel.Expression, error) {
-	if e.ParsesGeoJSON() && !e.Altitudes {
-		args[0] = kernel.NewCall(kernel.UnaryBytes(kernel.GetBytes, geofn.RejectAltitude), args[0].Typ(), []kernel.Expression{args[0]}, true, c.errs)
-	}
 	switch e.Kind {
 	case plan.ExprAnd, plan.ExprOr:
 		return newLogic(e, args)
@@ -126,7 +122,6 @@ func (c *compiler) combine(e *plan.Expr, args []kernel.Expression) (kernel.Expre
 			return nil, fault.SQL(fault.Invalid, "42846", "cannot cast type %s to %s", args[0].Typ(), e.Type)
 		}
 		cast := kernel.NewCall(impl, e.Type, args, true, c.errs)
-		cast.RejectsLaterValues = c.olderValues(e)
 		cast.CastsBigInt = args[0].Typ() == record.BigInt && e.Type == record.Numeric
 		return c.fold(cast)
 	case plan.ExprRow:
@@ -141,15 +136,12 @@ func (c *compiler) combine(e *plan.Expr, args []kernel.Expression) (kernel.Expre
 	case plan.ExprSystem:
 		return newSystemCall(e, args, c.of.System, c.errs)
 	case plan.ExprCall:
-		f, impl, err := resolve(e.Func, args, c.errs.Mode())
+		f, impl, err := resolve(e.Func, args)
 		if err != nil {
 			return nil, err
 		}
 		if f.Result != e.Type {
 			return nil, kernel.BadPlan("%s gives %s, not %s", f.Signature(), f.Result, e.Type)
-		}
-		if e.Corrected {
-			impl = correctedImpl(f.signature, impl)
 		}
 		if impl.AcceptsCoefficients {
 			kernel.PassCoefficients(args)
@@ -160,17 +152,9 @@ func (c *compiler) combine(e *plan.Expr, args []kernel.Expression) (kernel.Expre
 		if both, all, ok := kernel.Fuse(f.signature, args); ok && len(args) == len(f.Args) {
 			impl, args = both, all
 		}
-		made := kernel.NewCall(impl, e.Type, args, !f.NullCall, c.errs)
-		made.RejectsLaterValues, made.Corrected = c.olderValues(e), e.Corrected
-		return c.fold(made)
+		return c.fold(kernel.NewCall(impl, e.Type, args, !f.NullCall, c.errs))
 	}
 	return nil, fault.New(fault.Unsupported, "dataflow: unknown expression kind %q", e.Kind)
-}
-
-// olderValues tells whether e is of a view that was planned when what record.IsLater is about was an error: the view goes on with that. See plan.Revise.
-func (c *compiler) olderValues(e *plan.Expr) bool {
-	_, latest := plan.Plain(e.Func)
-	return c.errs.Mode() == kernel.Live && !latest && e.MakesLater()
 }
 
 // fold gives a call its locale, and folds it if it is constant.

@@ -19,45 +19,21 @@ import (
 
 // families lists all built-in functions.
 var families = []kernel.Family{
-	{Scalar: []map[string]kernel.Impl{compareImpls, extremeImpls, assignImpls, rowImpls}, Revised: []map[string]kernel.Impl{assignRevised}},
+	{Scalar: []map[string]kernel.Impl{compareImpls, extremeImpls, assignImpls, rowImpls}},
 	mathfn.Functions(), textfn.Functions(), timefn.Functions(), formatfn.Functions(),
 	jsonfn.Functions(), arrayfn.Functions(), regexpfn.Functions(), geofn.Functions(),
 }
 
-// implementation returns the scalar function with a signature, in its latest or its original revision.
-func implementation(signature string, latest bool) (kernel.Impl, bool) {
-	if latest {
-		for _, family := range families {
-			if f, ok := lookup(family.Revised, signature); ok {
+// implementation returns the scalar function with a signature.
+func implementation(signature string) (kernel.Impl, bool) {
+	for _, family := range families {
+		for _, table := range family.Scalar {
+			if f, ok := table[signature]; ok {
 				return f, true
 			}
 		}
 	}
-	for _, family := range families {
-		if f, ok := lookup(family.Scalar, signature); ok {
-			return f, true
-		}
-	}
 	return kernel.Impl{}, false
-}
-
-func lookup(tables []map[string]kernel.Impl, signature string) (kernel.Impl, bool) {
-	for _, table := range tables {
-		if f, ok := table[signature]; ok {
-			return f, true
-		}
-	}
-	return kernel.Impl{}, false
-}
-
-// correctedImpl returns the version of a function for plan.Expr.Corrected.
-func correctedImpl(signature string, otherwise kernel.Impl) kernel.Impl {
-	for _, family := range families {
-		if f, ok := family.Corrected[signature]; ok {
-			return f
-		}
-	}
-	return otherwise
 }
 
 // localImpl returns the version of a function for a locale, if the function depends on it.
@@ -83,17 +59,15 @@ func setFunction(signature string) (kernel.SetImpl, bool) {
 	return kernel.SetImpl{}, false
 }
 
-// resolve finds the function called name over args, and its implementation: in AdHoc mode the latest (see plan.Revise).
-func resolve(name string, args []kernel.Expression, mode kernel.Mode) (*overload, kernel.Impl, error) {
-	name, latest := plan.Plain(name)
-	latest = latest || mode == kernel.AdHoc
+// resolve finds the function called name over args, and its implementation.
+func resolve(name string, args []kernel.Expression) (*overload, kernel.Impl, error) {
 	all := functionsByName()
 	for i := range all[name] {
 		f := &all[name][i]
 		if !accepts(&f.Function, args) {
 			continue
 		}
-		if im, ok := implementation(f.signature, latest); ok {
+		if im, ok := implementation(f.signature); ok {
 			return f, im, nil
 		}
 	}

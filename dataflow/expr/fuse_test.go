@@ -58,7 +58,7 @@ func TestTogether(t *testing.T) {
 			var errors [2]int64
 			for k, e := range []plan.Expr{e, apart} {
 				errs := kernel.NewFaults(kernel.Live)
-				x, err := Compile(exprtest.Revised(e), schema, Statement{}, errs)
+				x, err := Compile(&e, schema, Statement{}, errs)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -83,7 +83,7 @@ func checkByRow(t *testing.T, f *plan.Function, schema record.Schema, rows *reco
 		e.Args = append(e.Args, exprtest.Column(schema, i))
 	}
 	errs := kernel.NewFaults(kernel.Live)
-	x, err := Compile(exprtest.Revised(e), schema, Statement{}, errs)
+	x, err := Compile(&e, schema, Statement{}, errs)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -125,39 +125,6 @@ func checkByRow(t *testing.T, f *plan.Function, schema record.Schema, rows *reco
 	}
 	if errs.Counts().Errors != failed {
 		t.Errorf("%s, constant %d: %d rows failed, counted %d", f.Signature(), scalar, failed, errs.Counts().Errors)
-	}
-}
-
-// A view goes on with the errors with which it was planned, so that each row that leaves it meets what it left.
-func TestLaterValues(t *testing.T) {
-	text := func(s string) plan.Expr {
-		return plan.Expr{Kind: plan.ExprConst, Type: record.Text, Const: &record.Value{Type: record.Text, Bytes: []byte(s)}}
-	}
-	bigints := record.ArrayOf(record.BigInt)
-	forever := plan.Expr{Kind: plan.ExprConst, Type: record.Timestamp, Const: &record.Value{Type: record.Timestamp, Int: record.Infinity}}
-	for _, c := range []struct {
-		e    plan.Expr
-		want string
-	}{
-		{plan.Expr{Kind: plan.ExprCast, Type: record.Numeric, Args: []plan.Expr{text("-inf")}}, "-Infinity"},
-		{plan.Expr{Kind: plan.ExprCast, Type: bigints, Args: []plan.Expr{text("{{1,2}}")}}, "{{1,2}}"},
-		{plan.Expr{Kind: plan.ExprCall, Func: "extract", Type: record.Numeric, Args: []plan.Expr{text("year"), forever}}, "Infinity"},
-		{plan.Expr{Kind: plan.ExprCall, Func: "date_part", Type: record.Double, Args: []plan.Expr{text("year"), forever}}, "Infinity"},
-	} {
-		for _, old := range []bool{true, false} {
-			e, want := &c.e, "NULL"
-			if !old {
-				e, want = exprtest.Revised(c.e), c.want
-			}
-			errs := kernel.NewFaults(kernel.Live)
-			x, err := Compile(e, nil, Statement{}, errs)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got := exprtest.Show(x.Eval(&record.Delta{N: 1}).Col.Value(0)); got != want || old != (errs.Counts().Errors == 1) {
-				t.Errorf("%s %s, planned of old %t: %s with %d errors, not %s", c.e.Func, c.e.Type, old, got, errs.Counts().Errors, want)
-			}
-		}
 	}
 }
 

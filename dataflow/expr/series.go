@@ -29,7 +29,7 @@ func NewSeries(p *plan.Unnest, in record.Schema, of Statement, errs *kernel.Faul
 	if err != nil {
 		return nil, err
 	}
-	s := &Series{SetCall: kernel.SetCall{Latest: errs.Mode() == kernel.AdHoc, Corrected: p.Corrected, Locale: locale}, ordinality: p.Ordinality}
+	s := &Series{SetCall: kernel.SetCall{Locale: locale}, ordinality: p.Ordinality}
 	for i := range p.Args {
 		e, err := Compile(&p.Args[i], in, of, errs)
 		if err != nil {
@@ -94,8 +94,6 @@ func (s *Series) Trim() {
 
 // function finds the function called name over s.args, and returns the types of its elements' columns.
 func (s *Series) function(name string) ([]record.Type, error) {
-	name, latest := plan.Plain(name)
-	s.Latest = s.Latest || latest
 	name += "("
 	for i, e := range s.args {
 		if i > 0 {
@@ -120,7 +118,7 @@ func (s *Series) sideBySide(parts []plan.UnnestPart) (columns []record.Type, err
 		if part.Args < 0 || to > len(s.args) {
 			return nil, kernel.BadPlan("%s has %d arguments, but its functions require more", plan.RowsFrom, len(s.args))
 		}
-		p := &Series{args: s.args[from:to], SetCall: kernel.SetCall{Args: s.Args[from:to], Latest: s.Latest, Corrected: s.Corrected, Locale: s.Locale}}
+		p := &Series{args: s.args[from:to], SetCall: kernel.SetCall{Args: s.Args[from:to], Locale: s.Locale}}
 		types, err := p.function(part.Func)
 		if err != nil {
 			return nil, err

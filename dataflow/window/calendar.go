@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// calendarSlack bounds how far a row can precede one whose frame it extends; see plan.Frame.Calendar. January 28 to 31 can all map to one day.
+// calendarSlack bounds how far a row can precede one whose frame it extends; see plan.Frame.FollowsCalendar. January 28 to 31 can all map to one day.
 var calendarSlack = plan.FrameBound{Interval: record.Interval{Micros: -4 * number.MicrosPerDay}}
 
 // farthestRows caches, for one bound of a calendar frame, which row up to each place has the farthest bound.
@@ -50,7 +50,7 @@ func (r reach) first(p *placedRows, i int) int {
 	if r.after {
 		lo = hi
 	}
-	if f, ok := r.frames.(*windowFunc); ok && f.plan.Frame.Calendar {
+	if f, ok := r.frames.(*windowFunc); ok && f.plan.Frame.FollowsCalendar() {
 		lo = min(lo, f.rangeBound(p, i, calendarSlack, false))
 	}
 	return lo

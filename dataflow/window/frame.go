@@ -357,7 +357,7 @@ func (f *windowFunc) rangeBound(p *placedRows, i int, bound plan.FrameBound, aft
 	} else {
 		to, _ = slices.BinarySearchFunc(p.place, false, func(r int32, _ bool) int { return nullOrder(c.Null(int(r)), 1, -1) })
 	}
-	if f.plan.Frame.Calendar && bound.Interval.Months|bound.Interval.Days != 0 {
+	if f.plan.Frame.FollowsCalendar() && bound.Interval.Months|bound.Interval.Days != 0 {
 		row = f.farthest(p, i, bound, after)
 	}
 	beyond := beyondBound(c, row, bound, k.Desc, f.zone)

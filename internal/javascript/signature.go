@@ -13,13 +13,11 @@ type Type struct {
 	Fields []Type `json:"fields,omitempty"` // of a STRUCT
 }
 
-// Signature has the types by which a worker converts values. It is stored in a plan as a comment before the source. The plans of 20086f11 have none
-// and keep the conversions in Function.Args, because a view must retract the values that it inserted.
+// Signature has the types by which a worker converts values. It is stored in a plan as a comment before the source. A source without one is
+// converted by Function.Args.
 type Signature struct {
 	Args   []Type `json:"args"`
 	Result Type   `json:"result"`
-	// NoBigInt passes the large integers in JSONB and STRUCT arguments as numbers, which functions from before 0.4.0 expect.
-	NoBigInt bool `json:"noBigInt,omitempty"`
 }
 
 // Prefix returns a function's source with the signature.

@@ -117,3 +117,8 @@ func (v *View) LongestWait() (wait int64) {
 	}
 	return wait
 }
+
+// HoldsMarks reports whether the watermark or the horizon of any operator is held back.
+func (v *View) HoldsMarks() bool {
+	return slices.ContainsFunc(slices.Concat(v.Holds...), func(h plan.Hold) bool { return h != plan.Hold{} })
+}

@@ -109,6 +109,7 @@ const (
 	UpdateJob_ACTION_ADVANCE     UpdateJob_Action = 2 // complete the current step, or the undo
 	UpdateJob_ACTION_FAIL        UpdateJob_Action = 3 // undo the job; if it is being undone, give up
 	UpdateJob_ACTION_CANCEL      UpdateJob_Action = 4 // undo the job, unless it has passed its point of no return
+	UpdateJob_ACTION_RECORD      UpdateJob_Action = 5 // store migrated_table if it is set, and otherwise findings
 )
 
 // Enum value maps for UpdateJob_Action.
@@ -119,6 +120,7 @@ var (
 		2: "ACTION_ADVANCE",
 		3: "ACTION_FAIL",
 		4: "ACTION_CANCEL",
+		5: "ACTION_RECORD",
 	}
 	UpdateJob_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -126,6 +128,7 @@ var (
 		"ACTION_ADVANCE":     2,
 		"ACTION_FAIL":        3,
 		"ACTION_CANCEL":      4,
+		"ACTION_RECORD":      5,
 	}
 )
 
@@ -2173,7 +2176,9 @@ type UpdateJob struct {
 	Changes       []*Command             `protobuf:"bytes,6,rep,name=changes,proto3" json:"changes,omitempty"`            // for ACTION_ADVANCE
 	Irreversible  bool                   `protobuf:"varint,7,opt,name=irreversible,proto3" json:"irreversible,omitempty"` // likewise
 	Error         *JobError              `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
-	Deployment    *Deployment            `protobuf:"bytes,9,opt,name=deployment,proto3" json:"deployment,omitempty"` // for ACTION_ADVANCE: its views begin to be built
+	Deployment    *Deployment            `protobuf:"bytes,9,opt,name=deployment,proto3" json:"deployment,omitempty"`                              // for ACTION_ADVANCE: its views begin to be built
+	MigratedTable uint64                 `protobuf:"varint,10,opt,name=migrated_table,json=migratedTable,proto3" json:"migrated_table,omitempty"` // the log of a table that the upgrade has finished
+	Findings      []*UpgradeFinding      `protobuf:"bytes,11,rep,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2267,6 +2272,20 @@ func (x *UpdateJob) GetError() *JobError {
 func (x *UpdateJob) GetDeployment() *Deployment {
 	if x != nil {
 		return x.Deployment
+	}
+	return nil
+}
+
+func (x *UpdateJob) GetMigratedTable() uint64 {
+	if x != nil {
+		return x.MigratedTable
+	}
+	return 0
+}
+
+func (x *UpdateJob) GetFindings() []*UpgradeFinding {
+	if x != nil {
+		return x.Findings
 	}
 	return nil
 }
@@ -2404,9 +2423,10 @@ func (x *GrowCluster) GetConfigs() []*PartitionConfig {
 
 // RaiseVersion raises the cluster version to that of the command. The leader proposes it once every member runs its release.
 type RaiseVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LenientBelow  uint64                 `protobuf:"varint,1,opt,name=lenient_below,json=lenientBelow,proto3" json:"lenient_below,omitempty"` // objects with lower IDs were created before cluster version 17; 0: none are known
-	Skipped_18    bool                   `protobuf:"varint,2,opt,name=skipped_18,json=skipped18,proto3" json:"skipped_18,omitempty"`          // the cluster has come from version 17 or earlier without running 0.4.0
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only 0.5.0 sets these. They are ignored.
+	LenientBelow  uint64 `protobuf:"varint,1,opt,name=lenient_below,json=lenientBelow,proto3" json:"lenient_below,omitempty"`
+	Skipped_18    bool   `protobuf:"varint,2,opt,name=skipped_18,json=skipped18,proto3" json:"skipped_18,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9539,7 +9559,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05error\x18\x02 \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\x12\x17\n" +
 	"\aas_node\x18\x03 \x01(\bR\x06asNode\"\x1a\n" +
 	"\x04Trim\x12\x12\n" +
-	"\x04ends\x18\x01 \x03(\x04R\x04ends\"\x81\x04\n" +
+	"\x04ends\x18\x01 \x03(\x04R\x04ends\"\xfd\x04\n" +
 	"\tUpdateJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12>\n" +
 	"\x06action\x18\x02 \x01(\x0e2&.millrace.internal.v1.UpdateJob.ActionR\x06action\x12\x18\n" +
@@ -9551,13 +9571,17 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05error\x18\b \x01(\v2\x1e.millrace.internal.v1.JobErrorR\x05error\x12@\n" +
 	"\n" +
 	"deployment\x18\t \x01(\v2 .millrace.internal.v1.DeploymentR\n" +
-	"deployment\"j\n" +
+	"deployment\x12%\n" +
+	"\x0emigrated_table\x18\n" +
+	" \x01(\x04R\rmigratedTable\x12@\n" +
+	"\bfindings\x18\v \x03(\v2$.millrace.internal.v1.UpgradeFindingR\bfindings\"}\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fACTION_CLAIM\x10\x01\x12\x12\n" +
 	"\x0eACTION_ADVANCE\x10\x02\x12\x0f\n" +
 	"\vACTION_FAIL\x10\x03\x12\x11\n" +
-	"\rACTION_CANCEL\x10\x04\"\x8f\x02\n" +
+	"\rACTION_CANCEL\x10\x04\x12\x11\n" +
+	"\rACTION_RECORD\x10\x05\"\x8f\x02\n" +
 	"\n" +
 	"WidenTable\x129\n" +
 	"\x04step\x18\x01 \x01(\x0e2%.millrace.internal.v1.WidenTable.StepR\x04step\x12\x10\n" +
@@ -10364,44 +10388,45 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*Erasure)(nil),                  // 136: millrace.internal.v1.Erasure
 	(*JobError)(nil),                 // 137: millrace.internal.v1.JobError
 	(Job_State)(0),                   // 138: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 139: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 140: millrace.internal.v1.Member
-	(*Access)(nil),                   // 141: millrace.internal.v1.Access
-	(MemberState)(0),                 // 142: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 143: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 144: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 145: millrace.internal.v1.CheckedRead
-	(*ViewInheritance)(nil),          // 146: millrace.internal.v1.ViewInheritance
-	(*v1.Column)(nil),                // 147: millrace.v1.Column
-	(*IndexDef)(nil),                 // 148: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 149: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 150: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 151: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 152: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 153: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 154: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 155: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 156: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 157: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 158: millrace.v1.Reading
-	(*ViewText)(nil),                 // 159: millrace.internal.v1.ViewText
-	(*v1.Check)(nil),                 // 160: millrace.v1.Check
-	(v1.Identity)(0),                 // 161: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 162: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 163: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 164: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 165: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 166: millrace.v1.AvroGap
-	(*TruncatedRecords)(nil),         // 167: millrace.internal.v1.TruncatedRecords
-	(*SecretDef)(nil),                // 168: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 169: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 170: millrace.internal.v1.SinkDef
-	(*RaftHistory)(nil),              // 171: millrace.internal.v1.RaftHistory
-	(*AsideKey)(nil),                 // 172: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 173: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 174: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 175: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 176: millrace.internal.v1.ExpiredRows
+	(*UpgradeFinding)(nil),           // 139: millrace.internal.v1.UpgradeFinding
+	(*PartitionConfig)(nil),          // 140: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 141: millrace.internal.v1.Member
+	(*Access)(nil),                   // 142: millrace.internal.v1.Access
+	(MemberState)(0),                 // 143: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 144: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 145: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 146: millrace.internal.v1.CheckedRead
+	(*ViewInheritance)(nil),          // 147: millrace.internal.v1.ViewInheritance
+	(*v1.Column)(nil),                // 148: millrace.v1.Column
+	(*IndexDef)(nil),                 // 149: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 150: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 151: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 152: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 153: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 154: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 155: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 156: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 157: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 158: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 159: millrace.v1.Reading
+	(*ViewText)(nil),                 // 160: millrace.internal.v1.ViewText
+	(*v1.Check)(nil),                 // 161: millrace.v1.Check
+	(v1.Identity)(0),                 // 162: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 163: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 164: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 165: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 166: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 167: millrace.v1.AvroGap
+	(*TruncatedRecords)(nil),         // 168: millrace.internal.v1.TruncatedRecords
+	(*SecretDef)(nil),                // 169: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 170: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 171: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 172: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 173: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 174: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 175: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 176: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 177: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	126, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
@@ -10504,120 +10529,121 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	4,   // 97: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
 	137, // 98: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	8,   // 99: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
-	2,   // 100: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	139, // 101: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	140, // 102: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	141, // 103: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	140, // 104: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	142, // 105: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	142, // 106: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	143, // 107: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	144, // 108: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	24,  // 109: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	145, // 110: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	146, // 111: millrace.internal.v1.RebuiltView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	147, // 112: millrace.internal.v1.RebuiltView.columns:type_name -> millrace.v1.Column
-	116, // 113: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 114: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	117, // 115: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	146, // 116: millrace.internal.v1.WidenView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	118, // 117: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	148, // 118: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	149, // 119: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 120: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	150, // 121: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	151, // 122: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	151, // 123: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	152, // 124: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	153, // 125: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	154, // 126: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	155, // 127: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	156, // 128: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	156, // 129: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	157, // 130: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 131: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 132: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	51,  // 133: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	158, // 134: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	151, // 135: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	159, // 136: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	160, // 137: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	50,  // 138: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	119, // 139: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	147, // 140: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	160, // 141: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	161, // 142: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	147, // 143: millrace.internal.v1.ColumnChange.convert:type_name -> millrace.v1.Column
-	162, // 144: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	163, // 145: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	164, // 146: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	120, // 147: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	165, // 148: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	166, // 149: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	167, // 150: millrace.internal.v1.TruncateStream.truncated:type_name -> millrace.internal.v1.TruncatedRecords
-	168, // 151: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	169, // 152: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	170, // 153: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 154: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	121, // 155: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	143, // 156: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	151, // 157: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 158: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	76,  // 159: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	139, // 160: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	139, // 161: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	139, // 162: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	81,  // 163: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	140, // 164: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 165: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	80,  // 166: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	89,  // 167: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	90,  // 168: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	122, // 169: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	86,  // 170: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 171: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
-	87,  // 172: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	88,  // 173: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
-	123, // 174: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	171, // 175: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
-	171, // 176: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
-	99,  // 177: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	100, // 178: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	142, // 179: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	84,  // 180: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	172, // 181: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	173, // 182: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	108, // 183: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
-	3,   // 184: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	124, // 185: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	174, // 186: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	143, // 187: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	143, // 188: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	175, // 189: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	174, // 190: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	125, // 191: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
-	176, // 192: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	159, // 193: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	147, // 194: millrace.internal.v1.Retyping.View.columns:type_name -> millrace.v1.Column
-	82,  // 195: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	84,  // 196: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	92,  // 197: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	97,  // 198: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	95,  // 199: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	103, // 200: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	101, // 201: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	83,  // 202: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	91,  // 203: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	93,  // 204: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	98,  // 205: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	96,  // 206: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	83,  // 207: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	102, // 208: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	202, // [202:209] is the sub-list for method output_type
-	195, // [195:202] is the sub-list for method input_type
-	195, // [195:195] is the sub-list for extension type_name
-	195, // [195:195] is the sub-list for extension extendee
-	0,   // [0:195] is the sub-list for field type_name
+	139, // 100: millrace.internal.v1.UpdateJob.findings:type_name -> millrace.internal.v1.UpgradeFinding
+	2,   // 101: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	140, // 102: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	141, // 103: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	142, // 104: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	141, // 105: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	143, // 106: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	143, // 107: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	144, // 108: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	145, // 109: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	24,  // 110: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	146, // 111: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	147, // 112: millrace.internal.v1.RebuiltView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	148, // 113: millrace.internal.v1.RebuiltView.columns:type_name -> millrace.v1.Column
+	116, // 114: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 115: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	117, // 116: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	147, // 117: millrace.internal.v1.WidenView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	118, // 118: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	149, // 119: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	150, // 120: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 121: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	151, // 122: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	152, // 123: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	152, // 124: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	153, // 125: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	154, // 126: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	155, // 127: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	156, // 128: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	157, // 129: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	157, // 130: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	158, // 131: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 132: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 133: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	51,  // 134: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	159, // 135: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	152, // 136: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	160, // 137: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	161, // 138: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	50,  // 139: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	119, // 140: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	148, // 141: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	161, // 142: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	162, // 143: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	148, // 144: millrace.internal.v1.ColumnChange.convert:type_name -> millrace.v1.Column
+	163, // 145: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	164, // 146: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	165, // 147: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	120, // 148: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	166, // 149: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	167, // 150: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	168, // 151: millrace.internal.v1.TruncateStream.truncated:type_name -> millrace.internal.v1.TruncatedRecords
+	169, // 152: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	170, // 153: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	171, // 154: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 155: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	121, // 156: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	144, // 157: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	152, // 158: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 159: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	76,  // 160: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	140, // 161: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	140, // 162: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	140, // 163: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	81,  // 164: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	141, // 165: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 166: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	80,  // 167: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	89,  // 168: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	90,  // 169: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	122, // 170: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	86,  // 171: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 172: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
+	87,  // 173: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	88,  // 174: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
+	123, // 175: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	172, // 176: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	172, // 177: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	99,  // 178: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	100, // 179: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	143, // 180: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	84,  // 181: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	173, // 182: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	174, // 183: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	108, // 184: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
+	3,   // 185: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	124, // 186: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	175, // 187: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	144, // 188: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	144, // 189: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	176, // 190: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	175, // 191: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	125, // 192: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
+	177, // 193: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	160, // 194: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	148, // 195: millrace.internal.v1.Retyping.View.columns:type_name -> millrace.v1.Column
+	82,  // 196: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	84,  // 197: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	92,  // 198: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	97,  // 199: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	95,  // 200: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	103, // 201: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	101, // 202: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	83,  // 203: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	91,  // 204: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	93,  // 205: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	98,  // 206: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	96,  // 207: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	83,  // 208: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	102, // 209: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	203, // [203:210] is the sub-list for method output_type
+	196, // [196:203] is the sub-list for method input_type
+	196, // [196:196] is the sub-list for extension type_name
+	196, // [196:196] is the sub-list for extension extendee
+	0,   // [0:196] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }

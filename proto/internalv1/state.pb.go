@@ -170,6 +170,7 @@ const (
 	Job_KIND_RESYNC_SINK     Job_Kind = 14
 	Job_KIND_ERASE           Job_Kind = 15
 	Job_KIND_APPLY_PROJECT   Job_Kind = 16
+	Job_KIND_UPGRADE         Job_Kind = 17 // it has no object
 )
 
 // Enum value maps for Job_Kind.
@@ -192,6 +193,7 @@ var (
 		14: "KIND_RESYNC_SINK",
 		15: "KIND_ERASE",
 		16: "KIND_APPLY_PROJECT",
+		17: "KIND_UPGRADE",
 	}
 	Job_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":     0,
@@ -211,6 +213,7 @@ var (
 		"KIND_RESYNC_SINK":     14,
 		"KIND_ERASE":           15,
 		"KIND_APPLY_PROJECT":   16,
+		"KIND_UPGRADE":         17,
 	}
 )
 
@@ -345,7 +348,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -399,7 +402,7 @@ type ClusterState struct {
 	Queues             []*QueueDef         `protobuf:"bytes,210,rep,name=queues,proto3" json:"queues,omitempty"`                                                                                                                   // by ID
 	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"`                                                                             // ID of the internal stream _queue_state; 0 before the first queue
 	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                                                                                            // by name
-	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`                                                                               // the objects with lower IDs were created before cluster version 18
+	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`                                                                               // only in states of 0.5.0; the upgrade clears it
 	UsedNames          []*UsedName         `protobuf:"bytes,260,rep,name=used_names,json=usedNames,proto3" json:"used_names,omitempty"`                                                                                            // the most recently changed one is last
 	Erasures           []*Erasure          `protobuf:"bytes,240,rep,name=erasures,proto3" json:"erasures,omitempty"`                                                                                                               // by job; the oldest finished ones are forgotten
 	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`                                                                                     // every replica has been rewritten for the ErasedRecords up to this index
@@ -1340,6 +1343,7 @@ type Job struct {
 	ExcludesReaders bool                   `protobuf:"varint,19,opt,name=excludes_readers,json=excludesReaders,proto3" json:"excludes_readers,omitempty"` // the job adds or drops columns, so the relation must not gain readers
 	Deployment      []byte                 `protobuf:"bytes,20,opt,name=deployment,proto3" json:"deployment,omitempty"`                                   // an encoded Deployment, while its views are being built
 	DeploymentGroup uint64                 `protobuf:"varint,21,opt,name=deployment_group,json=deploymentGroup,proto3" json:"deployment_group,omitempty"` // its group
+	Upgrade         *Upgrade               `protobuf:"bytes,22,opt,name=upgrade,proto3" json:"upgrade,omitempty"`                                         // of an unfinished job of KIND_UPGRADE
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1521,6 +1525,135 @@ func (x *Job) GetDeploymentGroup() uint64 {
 	return 0
 }
 
+func (x *Job) GetUpgrade() *Upgrade {
+	if x != nil {
+		return x.Upgrade
+	}
+	return nil
+}
+
+// Upgrade is the state of the job that brings the stored results of earlier releases under the current rules.
+type Upgrade struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FirstId       uint64                 `protobuf:"varint,1,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`    // the objects with lower IDs existed before the upgrade
+	LastTick      uint64                 `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"` // the highest created_tick of the views among them
+	Findings      []*UpgradeFinding      `protobuf:"bytes,3,rep,name=findings,proto3" json:"findings,omitempty"`                  // of the last attempt
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Upgrade) Reset() {
+	*x = Upgrade{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Upgrade) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Upgrade) ProtoMessage() {}
+
+func (x *Upgrade) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
+func (*Upgrade) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Upgrade) GetFirstId() uint64 {
+	if x != nil {
+		return x.FirstId
+	}
+	return 0
+}
+
+func (x *Upgrade) GetLastTick() uint64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
+}
+
+func (x *Upgrade) GetFindings() []*UpgradeFinding {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+// UpgradeFinding is an object that the upgrade cannot migrate without a decision of the operator. Its texts quote no stored values.
+type UpgradeFinding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"` // a view, an alert, or the log of a table
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Remedy        string                 `protobuf:"bytes,3,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeFinding) Reset() {
+	*x = UpgradeFinding{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeFinding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeFinding) ProtoMessage() {}
+
+func (x *UpgradeFinding) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeFinding.ProtoReflect.Descriptor instead.
+func (*UpgradeFinding) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *UpgradeFinding) GetObject() uint64 {
+	if x != nil {
+		return x.Object
+	}
+	return 0
+}
+
+func (x *UpgradeFinding) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *UpgradeFinding) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
 // JobError is a fault.Error.
 type JobError struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -1540,7 +1673,7 @@ type JobError struct {
 
 func (x *JobError) Reset() {
 	*x = JobError{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1685,7 @@ func (x *JobError) String() string {
 func (*JobError) ProtoMessage() {}
 
 func (x *JobError) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1698,7 @@ func (x *JobError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobError.ProtoReflect.Descriptor instead.
 func (*JobError) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobError) GetKind() uint32 {
@@ -1643,7 +1776,7 @@ type ArchiveDef struct {
 
 func (x *ArchiveDef) Reset() {
 	*x = ArchiveDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1788,7 @@ func (x *ArchiveDef) String() string {
 func (*ArchiveDef) ProtoMessage() {}
 
 func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1801,7 @@ func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveDef.ProtoReflect.Descriptor instead.
 func (*ArchiveDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ArchiveDef) GetUrl() string {
@@ -1703,14 +1836,14 @@ type FunctionDef struct {
 	Comment        string                 `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
 	Reads          []*Former              `protobuf:"bytes,7,rep,name=reads,proto3" json:"reads,omitempty"`
 	LaterFunctions []uint64               `protobuf:"varint,8,rep,packed,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"` // other roles' functions that have taken a name in the body since it was defined
-	NoBigint       bool                   `protobuf:"varint,9,opt,name=no_bigint,json=noBigint,proto3" json:"no_bigint,omitempty"`                          // defined before cluster version 18: in JavaScript, large integers in JSONB and STRUCT arguments are numbers
+	NoBigint       bool                   `protobuf:"varint,9,opt,name=no_bigint,json=noBigint,proto3" json:"no_bigint,omitempty"`                          // only in states of 0.5.0; the upgrade clears it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FunctionDef) Reset() {
 	*x = FunctionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1855,7 @@ func (x *FunctionDef) String() string {
 func (*FunctionDef) ProtoMessage() {}
 
 func (x *FunctionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1868,7 @@ func (x *FunctionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDef.ProtoReflect.Descriptor instead.
 func (*FunctionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FunctionDef) GetId() uint64 {
@@ -1813,7 +1946,7 @@ type SchemaDef struct {
 
 func (x *SchemaDef) Reset() {
 	*x = SchemaDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +1958,7 @@ func (x *SchemaDef) String() string {
 func (*SchemaDef) ProtoMessage() {}
 
 func (x *SchemaDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +1971,7 @@ func (x *SchemaDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaDef.ProtoReflect.Descriptor instead.
 func (*SchemaDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SchemaDef) GetId() uint64 {
@@ -1886,7 +2019,7 @@ type SequenceDef struct {
 
 func (x *SequenceDef) Reset() {
 	*x = SequenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2031,7 @@ func (x *SequenceDef) String() string {
 func (*SequenceDef) ProtoMessage() {}
 
 func (x *SequenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2044,7 @@ func (x *SequenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceDef.ProtoReflect.Descriptor instead.
 func (*SequenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SequenceDef) GetId() uint64 {
@@ -2037,7 +2170,7 @@ type TypeDef struct {
 
 func (x *TypeDef) Reset() {
 	*x = TypeDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2182,7 @@ func (x *TypeDef) String() string {
 func (*TypeDef) ProtoMessage() {}
 
 func (x *TypeDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2195,7 @@ func (x *TypeDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDef.ProtoReflect.Descriptor instead.
 func (*TypeDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TypeDef) GetId() uint64 {
@@ -2141,7 +2274,7 @@ type SecretDef struct {
 
 func (x *SecretDef) Reset() {
 	*x = SecretDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2286,7 @@ func (x *SecretDef) String() string {
 func (*SecretDef) ProtoMessage() {}
 
 func (x *SecretDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2299,7 @@ func (x *SecretDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretDef.ProtoReflect.Descriptor instead.
 func (*SecretDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SecretDef) GetId() uint64 {
@@ -2211,7 +2344,7 @@ type ConnectionDef struct {
 
 func (x *ConnectionDef) Reset() {
 	*x = ConnectionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2223,7 +2356,7 @@ func (x *ConnectionDef) String() string {
 func (*ConnectionDef) ProtoMessage() {}
 
 func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2236,7 +2369,7 @@ func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionDef.ProtoReflect.Descriptor instead.
 func (*ConnectionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ConnectionDef) GetId() uint64 {
@@ -2296,7 +2429,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2441,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2454,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Connector) GetType() string {
@@ -2406,7 +2539,7 @@ type SinkDef struct {
 
 func (x *SinkDef) Reset() {
 	*x = SinkDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2418,7 +2551,7 @@ func (x *SinkDef) String() string {
 func (*SinkDef) ProtoMessage() {}
 
 func (x *SinkDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2431,7 +2564,7 @@ func (x *SinkDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SinkDef.ProtoReflect.Descriptor instead.
 func (*SinkDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SinkDef) GetId() uint64 {
@@ -2508,7 +2641,7 @@ type KafkaEntity struct {
 
 func (x *KafkaEntity) Reset() {
 	*x = KafkaEntity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2653,7 @@ func (x *KafkaEntity) String() string {
 func (*KafkaEntity) ProtoMessage() {}
 
 func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2666,7 @@ func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaEntity.ProtoReflect.Descriptor instead.
 func (*KafkaEntity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KafkaEntity) GetKey() string {
@@ -2570,7 +2703,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2582,7 +2715,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2595,7 +2728,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Member) GetId() string {
@@ -2701,7 +2834,7 @@ type PartitionConfig struct {
 
 func (x *PartitionConfig) Reset() {
 	*x = PartitionConfig{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2846,7 @@ func (x *PartitionConfig) String() string {
 func (*PartitionConfig) ProtoMessage() {}
 
 func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2859,7 @@ func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionConfig.ProtoReflect.Descriptor instead.
 func (*PartitionConfig) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PartitionConfig) GetId() uint32 {
@@ -2806,8 +2939,9 @@ type StreamDef struct {
 	LaterFunctions     []*LaterFunction       `protobuf:"bytes,170,rep,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"`
 	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`                                // of a table: its log is compacted up to this tick, whatever its size
 	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"`                     // the views with lower IDs were created before max_ahead last changed
-	JsonbColumns       []uint32               `protobuf:"varint,260,rep,packed,name=jsonb_columns,json=jsonbColumns,proto3" json:"jsonb_columns,omitempty"`                   // the numbers of the JSON columns from before cluster version 18, which results describe as jsonb
-	UncorrectedColumns []uint32               `protobuf:"varint,261,rep,packed,name=uncorrected_columns,json=uncorrectedColumns,proto3" json:"uncorrected_columns,omitempty"` // the numbers of the generated columns from before cluster version 19; see plan.HasCorrection
+	JsonbColumns       []uint32               `protobuf:"varint,260,rep,packed,name=jsonb_columns,json=jsonbColumns,proto3" json:"jsonb_columns,omitempty"`                   // only in states of 0.5.0; the upgrade clears it
+	UncorrectedColumns []uint32               `protobuf:"varint,261,rep,packed,name=uncorrected_columns,json=uncorrectedColumns,proto3" json:"uncorrected_columns,omitempty"` // only in states of 0.5.0; the upgrade clears it
+	Unmigrated         bool                   `protobuf:"varint,262,opt,name=unmigrated,proto3" json:"unmigrated,omitempty"`                                                  // of a table: the upgrade job has yet to recompute its generated columns and validate its constraints
 	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                                        // how often it has been renamed since cluster version 18
 	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`                              // the most recent ones, oldest first
 	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`                       // of the newest batch that TRUNCATE has removed since cluster version 18
@@ -2819,7 +2953,7 @@ type StreamDef struct {
 
 func (x *StreamDef) Reset() {
 	*x = StreamDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2831,7 +2965,7 @@ func (x *StreamDef) String() string {
 func (*StreamDef) ProtoMessage() {}
 
 func (x *StreamDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2844,7 +2978,7 @@ func (x *StreamDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDef.ProtoReflect.Descriptor instead.
 func (*StreamDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *StreamDef) GetStream() *v1.Stream {
@@ -2994,6 +3128,13 @@ func (x *StreamDef) GetUncorrectedColumns() []uint32 {
 	return nil
 }
 
+func (x *StreamDef) GetUnmigrated() bool {
+	if x != nil {
+		return x.Unmigrated
+	}
+	return false
+}
+
 func (x *StreamDef) GetRenames() uint32 {
 	if x != nil {
 		return x.Renames
@@ -3040,7 +3181,7 @@ type TruncatedRecords struct {
 
 func (x *TruncatedRecords) Reset() {
 	*x = TruncatedRecords{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3052,7 +3193,7 @@ func (x *TruncatedRecords) String() string {
 func (*TruncatedRecords) ProtoMessage() {}
 
 func (x *TruncatedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3065,7 +3206,7 @@ func (x *TruncatedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncatedRecords.ProtoReflect.Descriptor instead.
 func (*TruncatedRecords) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TruncatedRecords) GetRecords() uint64 {
@@ -3093,7 +3234,7 @@ type LaterFunction struct {
 
 func (x *LaterFunction) Reset() {
 	*x = LaterFunction{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3246,7 @@ func (x *LaterFunction) String() string {
 func (*LaterFunction) ProtoMessage() {}
 
 func (x *LaterFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3259,7 @@ func (x *LaterFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
 func (*LaterFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LaterFunction) GetExpression() string {
@@ -3150,7 +3291,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3303,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3316,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -3232,7 +3373,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3244,7 +3385,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3257,7 +3398,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Session) GetNode() string {
@@ -3294,7 +3435,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3447,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3460,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -3368,7 +3509,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3521,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3534,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -3478,7 +3619,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3631,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3644,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -3635,7 +3776,7 @@ type ViewDef struct {
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3788,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3801,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -3981,7 +4122,7 @@ type RenamedColumn struct {
 
 func (x *RenamedColumn) Reset() {
 	*x = RenamedColumn{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4134,7 @@ func (x *RenamedColumn) String() string {
 func (*RenamedColumn) ProtoMessage() {}
 
 func (x *RenamedColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4147,7 @@ func (x *RenamedColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenamedColumn.ProtoReflect.Descriptor instead.
 func (*RenamedColumn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RenamedColumn) GetFrom() string {
@@ -4048,7 +4189,7 @@ type ViewInheritance struct {
 
 func (x *ViewInheritance) Reset() {
 	*x = ViewInheritance{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4201,7 @@ func (x *ViewInheritance) String() string {
 func (*ViewInheritance) ProtoMessage() {}
 
 func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4214,7 @@ func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInheritance.ProtoReflect.Descriptor instead.
 func (*ViewInheritance) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ViewInheritance) GetSteps() []byte {
@@ -4193,7 +4334,7 @@ type EarlierDefinition struct {
 
 func (x *EarlierDefinition) Reset() {
 	*x = EarlierDefinition{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4346,7 @@ func (x *EarlierDefinition) String() string {
 func (*EarlierDefinition) ProtoMessage() {}
 
 func (x *EarlierDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4359,7 @@ func (x *EarlierDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierDefinition.ProtoReflect.Descriptor instead.
 func (*EarlierDefinition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *EarlierDefinition) GetDef() *ViewDef {
@@ -4253,7 +4394,7 @@ type ColumnValidity struct {
 
 func (x *ColumnValidity) Reset() {
 	*x = ColumnValidity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4406,7 @@ func (x *ColumnValidity) String() string {
 func (*ColumnValidity) ProtoMessage() {}
 
 func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4419,7 @@ func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnValidity.ProtoReflect.Descriptor instead.
 func (*ColumnValidity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ColumnValidity) GetTick() uint64 {
@@ -4311,7 +4452,7 @@ type AsideKey struct {
 
 func (x *AsideKey) Reset() {
 	*x = AsideKey{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4323,7 +4464,7 @@ func (x *AsideKey) String() string {
 func (*AsideKey) ProtoMessage() {}
 
 func (x *AsideKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4336,7 +4477,7 @@ func (x *AsideKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
 func (*AsideKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AsideKey) GetStage() uint32 {
@@ -4400,7 +4541,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4412,7 +4553,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4425,7 +4566,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -4461,7 +4602,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4473,7 +4614,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4486,7 +4627,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -4523,7 +4664,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4535,7 +4676,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4548,7 +4689,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -4591,7 +4732,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4744,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4757,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -4659,7 +4800,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4671,7 +4812,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4684,7 +4825,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -4771,7 +4912,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4924,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4937,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -4849,7 +4990,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +5002,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +5015,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -4939,7 +5080,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4951,7 +5092,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4964,7 +5105,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -5056,7 +5197,7 @@ type UsedName struct {
 
 func (x *UsedName) Reset() {
 	*x = UsedName{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5068,7 +5209,7 @@ func (x *UsedName) String() string {
 func (*UsedName) ProtoMessage() {}
 
 func (x *UsedName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5081,7 +5222,7 @@ func (x *UsedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsedName.ProtoReflect.Descriptor instead.
 func (*UsedName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *UsedName) GetName() string {
@@ -5117,7 +5258,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5129,7 +5270,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5142,7 +5283,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -5179,7 +5320,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5191,7 +5332,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5204,7 +5345,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -5248,7 +5389,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5401,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5414,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -5438,7 +5579,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\tLostTicks\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
 	"\athrough\x18\x02 \x01(\x04R\athrough\x12\x12\n" +
-	"\x04live\x18\x03 \x01(\bR\x04live\"\xb9\t\n" +
+	"\x04live\x18\x03 \x01(\bR\x04live\"\x84\n" +
+	"\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.millrace.internal.v1.Job.KindR\x04kind\x12\x16\n" +
@@ -5465,7 +5607,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"deployment\x18\x14 \x01(\fR\n" +
 	"deployment\x12)\n" +
-	"\x10deployment_group\x18\x15 \x01(\x04R\x0fdeploymentGroup\"\x82\x03\n" +
+	"\x10deployment_group\x18\x15 \x01(\x04R\x0fdeploymentGroup\x127\n" +
+	"\aupgrade\x18\x16 \x01(\v2\x1d.millrace.internal.v1.UpgradeR\aupgrade\"\x94\x03\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KIND_ALTER_TABLE\x10\x01\x12\x15\n" +
@@ -5485,14 +5628,23 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x10KIND_RESYNC_SINK\x10\x0e\x12\x0e\n" +
 	"\n" +
 	"KIND_ERASE\x10\x0f\x12\x16\n" +
-	"\x12KIND_APPLY_PROJECT\x10\x10\"\x7f\n" +
+	"\x12KIND_APPLY_PROJECT\x10\x10\x12\x10\n" +
+	"\fKIND_UPGRADE\x10\x11\"\x7f\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_RUNNING\x10\x01\x12\x11\n" +
 	"\rSTATE_UNDOING\x10\x02\x12\x13\n" +
 	"\x0fSTATE_SUCCEEDED\x10\x03\x12\x10\n" +
 	"\fSTATE_FAILED\x10\x04\x12\x12\n" +
-	"\x0eSTATE_CANCELED\x10\x05\"\xed\x01\n" +
+	"\x0eSTATE_CANCELED\x10\x05\"\x83\x01\n" +
+	"\aUpgrade\x12\x19\n" +
+	"\bfirst_id\x18\x01 \x01(\x04R\afirstId\x12\x1b\n" +
+	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\x12@\n" +
+	"\bfindings\x18\x03 \x03(\v2$.millrace.internal.v1.UpgradeFindingR\bfindings\"T\n" +
+	"\x0eUpgradeFinding\x12\x16\n" +
+	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
+	"\x06remedy\x18\x03 \x01(\tR\x06remedy\"\xed\x01\n" +
 	"\bJobError\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1b\n" +
@@ -5626,7 +5778,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xc2\v\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xe3\v\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
@@ -5654,7 +5806,10 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"vacuumTick\x12'\n" +
 	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12$\n" +
 	"\rjsonb_columns\x18\x84\x02 \x03(\rR\fjsonbColumns\x120\n" +
-	"\x13uncorrected_columns\x18\x85\x02 \x03(\rR\x12uncorrectedColumns\x12\x19\n" +
+	"\x13uncorrected_columns\x18\x85\x02 \x03(\rR\x12uncorrectedColumns\x12\x1f\n" +
+	"\n" +
+	"unmigrated\x18\x86\x02 \x01(\bR\n" +
+	"unmigrated\x12\x19\n" +
 	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
 	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x12&\n" +
 	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x12\x1c\n" +
@@ -5943,7 +6098,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),      // 1: millrace.internal.v1.ViewPause.Cause
@@ -5958,167 +6113,171 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*ViewPause)(nil),         // 10: millrace.internal.v1.ViewPause
 	(*LostTicks)(nil),         // 11: millrace.internal.v1.LostTicks
 	(*Job)(nil),               // 12: millrace.internal.v1.Job
-	(*JobError)(nil),          // 13: millrace.internal.v1.JobError
-	(*ArchiveDef)(nil),        // 14: millrace.internal.v1.ArchiveDef
-	(*FunctionDef)(nil),       // 15: millrace.internal.v1.FunctionDef
-	(*SchemaDef)(nil),         // 16: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),       // 17: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),           // 18: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),         // 19: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),     // 20: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),         // 21: millrace.internal.v1.Connector
-	(*SinkDef)(nil),           // 22: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),       // 23: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),            // 24: millrace.internal.v1.Member
-	(*PartitionConfig)(nil),   // 25: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),         // 26: millrace.internal.v1.StreamDef
-	(*TruncatedRecords)(nil),  // 27: millrace.internal.v1.TruncatedRecords
-	(*LaterFunction)(nil),     // 28: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),     // 29: millrace.internal.v1.TableWidening
-	(*Session)(nil),           // 30: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),      // 31: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),         // 32: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),     // 33: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),           // 34: millrace.internal.v1.ViewDef
-	(*RenamedColumn)(nil),     // 35: millrace.internal.v1.RenamedColumn
-	(*ViewInheritance)(nil),   // 36: millrace.internal.v1.ViewInheritance
-	(*EarlierDefinition)(nil), // 37: millrace.internal.v1.EarlierDefinition
-	(*ColumnValidity)(nil),    // 38: millrace.internal.v1.ColumnValidity
-	(*AsideKey)(nil),          // 39: millrace.internal.v1.AsideKey
-	(*ExpiredRows)(nil),       // 40: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),       // 41: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),         // 42: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),      // 43: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),          // 44: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),       // 45: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),        // 46: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),      // 47: millrace.internal.v1.PlainViewDef
-	(*UsedName)(nil),          // 48: millrace.internal.v1.UsedName
-	(*Former)(nil),            // 49: millrace.internal.v1.Former
-	(*IndexDef)(nil),          // 50: millrace.internal.v1.IndexDef
-	(*ViewText)(nil),          // 51: millrace.internal.v1.ViewText
-	nil,                       // 52: millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	nil,                       // 53: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                       // 54: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                       // 55: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                       // 56: millrace.internal.v1.Connector.OptionsEntry
-	nil,                       // 57: millrace.internal.v1.Connector.SecretsEntry
-	nil,                       // 58: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                       // 59: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                       // 60: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                       // 61: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                       // 62: millrace.internal.v1.ViewInheritance.ValidityEntry
-	nil,                       // 63: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                       // 64: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                       // 65: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),            // 66: millrace.internal.v1.Access
-	(*Change)(nil),            // 67: millrace.internal.v1.Change
-	(*DashboardDef)(nil),      // 68: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),          // 69: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),       // 70: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),     // 71: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),      // 72: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),          // 73: millrace.v1.Check
-	(*v1.Stream)(nil),         // 74: millrace.v1.Stream
-	(*v1.Column)(nil),         // 75: millrace.v1.Column
-	(*RowPolicy)(nil),         // 76: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),      // 77: millrace.internal.v1.ChangePolicy
+	(*Upgrade)(nil),           // 13: millrace.internal.v1.Upgrade
+	(*UpgradeFinding)(nil),    // 14: millrace.internal.v1.UpgradeFinding
+	(*JobError)(nil),          // 15: millrace.internal.v1.JobError
+	(*ArchiveDef)(nil),        // 16: millrace.internal.v1.ArchiveDef
+	(*FunctionDef)(nil),       // 17: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),         // 18: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),       // 19: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),           // 20: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),         // 21: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),     // 22: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),         // 23: millrace.internal.v1.Connector
+	(*SinkDef)(nil),           // 24: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),       // 25: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),            // 26: millrace.internal.v1.Member
+	(*PartitionConfig)(nil),   // 27: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),         // 28: millrace.internal.v1.StreamDef
+	(*TruncatedRecords)(nil),  // 29: millrace.internal.v1.TruncatedRecords
+	(*LaterFunction)(nil),     // 30: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),     // 31: millrace.internal.v1.TableWidening
+	(*Session)(nil),           // 32: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),      // 33: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),         // 34: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),     // 35: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),           // 36: millrace.internal.v1.ViewDef
+	(*RenamedColumn)(nil),     // 37: millrace.internal.v1.RenamedColumn
+	(*ViewInheritance)(nil),   // 38: millrace.internal.v1.ViewInheritance
+	(*EarlierDefinition)(nil), // 39: millrace.internal.v1.EarlierDefinition
+	(*ColumnValidity)(nil),    // 40: millrace.internal.v1.ColumnValidity
+	(*AsideKey)(nil),          // 41: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),       // 42: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),       // 43: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),         // 44: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),      // 45: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),          // 46: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),       // 47: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),        // 48: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),      // 49: millrace.internal.v1.PlainViewDef
+	(*UsedName)(nil),          // 50: millrace.internal.v1.UsedName
+	(*Former)(nil),            // 51: millrace.internal.v1.Former
+	(*IndexDef)(nil),          // 52: millrace.internal.v1.IndexDef
+	(*ViewText)(nil),          // 53: millrace.internal.v1.ViewText
+	nil,                       // 54: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                       // 55: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                       // 56: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                       // 57: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                       // 58: millrace.internal.v1.Connector.OptionsEntry
+	nil,                       // 59: millrace.internal.v1.Connector.SecretsEntry
+	nil,                       // 60: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                       // 61: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                       // 62: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                       // 63: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                       // 64: millrace.internal.v1.ViewInheritance.ValidityEntry
+	nil,                       // 65: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                       // 66: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                       // 67: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),            // 68: millrace.internal.v1.Access
+	(*Change)(nil),            // 69: millrace.internal.v1.Change
+	(*DashboardDef)(nil),      // 70: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),          // 71: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),       // 72: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),     // 73: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),      // 74: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),          // 75: millrace.v1.Check
+	(*v1.Stream)(nil),         // 76: millrace.v1.Stream
+	(*v1.Column)(nil),         // 77: millrace.v1.Column
+	(*RowPolicy)(nil),         // 78: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),      // 79: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
-	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
-	25, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	26, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	34, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	47, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	45, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	46, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
-	23, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
-	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
-	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
-	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	66, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	67, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
-	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
-	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
-	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	31, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
-	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
-	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	68, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	26, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
+	27, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	28, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
+	36, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	49, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	47, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	48, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	25, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
+	21, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
+	22, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
+	24, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
+	68, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	69, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	18, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
+	19, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
+	20, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
+	33, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	17, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
+	16, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
+	70, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	69, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	70, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	48, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
+	71, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	72, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	50, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
 	8,  // 27: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
 	6,  // 28: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	52, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	54, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
 	7,  // 30: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	71, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	73, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
 	11, // 32: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	72, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	53, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	74, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	55, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
 	1,  // 35: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
 	2,  // 36: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
 	3,  // 37: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	13, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	30, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	49, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	73, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	54, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	55, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	56, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	57, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	21, // 46: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 47: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	74, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	58, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	21, // 50: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	59, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	32, // 52: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	33, // 53: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	30, // 54: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	60, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	29, // 56: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	28, // 57: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	27, // 58: millrace.internal.v1.StreamDef.truncated:type_name -> millrace.internal.v1.TruncatedRecords
-	4,  // 59: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	30, // 60: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	73, // 61: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	75, // 62: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	50, // 63: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	49, // 64: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	44, // 65: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	61, // 66: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	15, // 67: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	42, // 68: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	43, // 69: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	41, // 70: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	40, // 71: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	10, // 72: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	39, // 73: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	51, // 74: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
-	36, // 75: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	35, // 76: millrace.internal.v1.ViewDef.renamed_column:type_name -> millrace.internal.v1.RenamedColumn
-	62, // 77: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
-	37, // 78: millrace.internal.v1.ViewInheritance.earlier:type_name -> millrace.internal.v1.EarlierDefinition
-	34, // 79: millrace.internal.v1.EarlierDefinition.def:type_name -> millrace.internal.v1.ViewDef
-	63, // 80: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	64, // 81: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	75, // 82: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	49, // 83: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	65, // 84: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	30, // 85: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	76, // 86: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	77, // 87: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
-	38, // 88: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	15, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	32, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	13, // 40: millrace.internal.v1.Job.upgrade:type_name -> millrace.internal.v1.Upgrade
+	14, // 41: millrace.internal.v1.Upgrade.findings:type_name -> millrace.internal.v1.UpgradeFinding
+	51, // 42: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	75, // 43: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	56, // 44: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	57, // 45: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	58, // 46: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	59, // 47: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	23, // 48: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 49: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	76, // 50: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	60, // 51: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	23, // 52: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	61, // 53: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	34, // 54: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	35, // 55: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	32, // 56: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	62, // 57: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	31, // 58: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	30, // 59: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	29, // 60: millrace.internal.v1.StreamDef.truncated:type_name -> millrace.internal.v1.TruncatedRecords
+	4,  // 61: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	32, // 62: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	75, // 63: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	77, // 64: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	52, // 65: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	51, // 66: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	46, // 67: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	63, // 68: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	17, // 69: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	44, // 70: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	45, // 71: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	43, // 72: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	42, // 73: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	10, // 74: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	41, // 75: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	53, // 76: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	38, // 77: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	37, // 78: millrace.internal.v1.ViewDef.renamed_column:type_name -> millrace.internal.v1.RenamedColumn
+	64, // 79: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
+	39, // 80: millrace.internal.v1.ViewInheritance.earlier:type_name -> millrace.internal.v1.EarlierDefinition
+	36, // 81: millrace.internal.v1.EarlierDefinition.def:type_name -> millrace.internal.v1.ViewDef
+	65, // 82: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	66, // 83: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	77, // 84: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	51, // 85: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	67, // 86: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	32, // 87: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	78, // 88: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	79, // 89: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	40, // 90: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
+	91, // [91:91] is the sub-list for method output_type
+	91, // [91:91] is the sub-list for method input_type
+	91, // [91:91] is the sub-list for extension type_name
+	91, // [91:91] is the sub-list for extension extendee
+	0,  // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -6131,14 +6290,14 @@ func file_millrace_internal_v1_state_proto_init() {
 	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
-	file_millrace_internal_v1_state_proto_msgTypes[31].OneofWrappers = []any{}
+	file_millrace_internal_v1_state_proto_msgTypes[33].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   61,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

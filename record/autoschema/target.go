@@ -107,7 +107,7 @@ func (t *Target) keepsRecords() bool { return t.Def.Format == formats.JSON && !t
 func (t *Target) checkUndeclared(field string, filled bool) error {
 	name := Abbreviate([]byte(field))
 	switch {
-	case t.IgnoreUnknown, t.Def.LenientIngest:
+	case t.IgnoreUnknown:
 		return nil
 	case !t.keepsRecords():
 		return fault.New(fault.Invalid, "field %q has no column in %q; add that column or a column extra JSONB, or send unknown_fields=ignore to drop such fields", name, t.Def.Name)
@@ -118,13 +118,10 @@ func (t *Target) checkUndeclared(field string, filled bool) error {
 }
 
 func (t *Target) noteUndeclared(field string) {
-	if len(t.undeclared) < MaxReported && (t.keepsRecords() || t.Def.LenientIngest && !t.IgnoreUnknown) {
+	if len(t.undeclared) < MaxReported && t.keepsRecords() {
 		t.undeclared[Abbreviate([]byte(field))] = true
 	}
 }
-
-// DropsFields reports whether the UndeclaredFields were dropped instead of stored.
-func (t *Target) DropsFields() bool { return len(t.undeclared) > 0 && !t.keepsRecords() }
 
 // UndeclaredFields returns the fields without a column in the records that were accepted, in order.
 func (t *Target) UndeclaredFields() []string { return slices.Sorted(maps.Keys(t.undeclared)) }
@@ -196,9 +193,7 @@ func (t *Target) AppendRecord(dst []byte, r *Row) ([]byte, error) {
 		var fits bool
 		dst, fits = appendAs(AppendName(dst, t.Columns[at].Name), c, t.Columns[at].Type, t.order)
 		if !fits && t.Overflow >= 0 && !(t.standard != nil && t.Columns[at].Type == record.Double && isQuotedNumber(c.JSON)) {
-			if !t.truncatesTime(c, at) {
-				dst = dst[:before]
-			}
+			dst = dst[:before]
 			t.rest = append(t.rest, i)
 		} else if at == t.Overflow {
 			own = [2]int{before, len(dst)}
@@ -218,16 +213,6 @@ func (t *Target) AppendRecord(dst []byte, r *Row) ([]byte, error) {
 		dst = slices.Delete(dst, own[0], own[1])
 	}
 	return append(t.appendOverflow(dst, r), '}'), nil
-}
-
-// truncatesTime reports whether a column gets the part of a time that it can hold, besides the whole value in the overflow column.
-func (t *Target) truncatesTime(c *Cell, column int) bool {
-	f := t.Columns[column]
-	if !t.Def.LenientIngest || f.Type != record.Date && f.Type != record.Timestamp && f.Type != record.Time {
-		return false
-	}
-	_, err := record.Reading{Order: t.order}.Parse(f, string(bytes.Trim(c.JSON, `"`)))
-	return err == nil
 }
 
 func isQuotedNumber(value []byte) bool {

@@ -13,7 +13,6 @@ import (
 // operatorParser reads the syntax of to_tsquery and of the type tsquery. From the tightest, the operators are !, <->, & and |.
 type operatorParser struct {
 	config     Config // empty: a term is a lexeme
-	basic      bool   // see BasicOperators
 	text, rest []byte
 	err        error
 }
@@ -43,13 +42,6 @@ func (p *operatorParser) syntaxError() {
 	p.fail(fault.SQL(fault.Invalid, "42601", "syntax error in tsquery: %s; join words with & or |, or use websearch_to_tsquery", excerpt.Quote(string(p.text))))
 }
 
-// advanced fails if the syntax is BasicOperators.
-func (p *operatorParser) advanced(what string) {
-	if p.basic {
-		p.fail(fault.SQL(fault.Unsupported, "0A000", "%s is not supported in a tsquery: %s", what, excerpt.Quote(string(p.text))))
-	}
-}
-
 // accept consumes a token if it comes next.
 func (p *operatorParser) accept(token string) (ok bool) {
 	p.rest, ok = bytes.CutPrefix(bytes.TrimLeftFunc(p.rest, unicode.IsSpace), []byte(token))
@@ -73,21 +65,10 @@ func (p *operatorParser) sequence() fragment {
 	for p.accept("<") {
 		distance := p.distance()
 		next := p.operand()
-		switch a, b := f.query, next.query; {
-		case !p.basic:
-		case a == nil || b == nil:
-			p.advanced("<-> beside a term without words")
-		case a.kind != lexeme && a.kind != followedBy || b.kind != lexeme && b.kind != followedBy:
-			p.advanced("<-> applied to !, & or |")
-		case a.endsWithPrefix():
-			p.advanced("a prefix before the end of a phrase")
-		}
 		f = join(followedBy, distance, f, next)
 	}
 	return f
 }
-
-func (q *Query) endsWithPrefix() bool { return q.prefix || q.right != nil && q.right.endsWithPrefix() }
 
 // distance consumes the rest of the operator <-> or <N>.
 func (p *operatorParser) distance() int {
@@ -100,7 +81,7 @@ func (p *operatorParser) distance() int {
 	case !closed || err != nil:
 		p.syntaxError()
 	}
-	if p.advanced("a distance other than 1"); n > MaxDistance {
+	if n > MaxDistance {
 		p.fail(errDistance)
 		return 0
 	}
@@ -129,11 +110,7 @@ func (p *operatorParser) operand() fragment {
 	if p.config == "" {
 		return fragment{query: &Query{kind: lexeme, size: 1, word: string(term), prefix: prefix, weights: weights}}
 	}
-	f := p.config.labeledPhrase(term, prefix, weights)
-	if prefix && f.query.Size() > 1 && len(bytes.Fields(term)) > 1 {
-		p.advanced("a prefix before the end of a phrase")
-	}
-	return f
+	return p.config.labeledPhrase(term, prefix, weights)
 }
 
 // cutTerm splits text after a term, which is in single quotes or ends at a colon or delimiter. It returns the term without its quotes and escapes,
@@ -171,8 +148,6 @@ func (p *operatorParser) labels() (prefix bool, weights uint8) {
 			weights |= 1 << weightOf(labels[0])
 		}
 	}
-	if p.rest = labels; weights != 0 {
-		p.advanced("a weight")
-	}
+	p.rest = labels
 	return prefix, weights
 }

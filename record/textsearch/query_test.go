@@ -109,12 +109,6 @@ func TestParse(t *testing.T) {
 		{Operators, "a <16385> b", "22023"},
 		{Operators, "a <-> , <-> !b:ca*", "'a' <2> !'b':*AC"},
 		{Operators, "'a b':*", "'a':* <-> 'b':*"},
-		{BasicOperators, "a <2> b", "0A000"},
-		{BasicOperators, "a <-> , <-> b", "0A000"},
-		{BasicOperators, "a <-> !b", "0A000"},
-		{BasicOperators, "a:* <-> b", "0A000"},
-		{BasicOperators, "'a b':*", "0A000"},
-		{BasicOperators, "a:*B", "0A000"},
 
 		{Plain, strings.Repeat(" ", MaxQueryBytes), ""},
 		{Plain, strings.Repeat(" ", MaxQueryBytes+1), "54000"},

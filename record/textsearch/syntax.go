@@ -15,25 +15,8 @@ const (
 	Operators = "to_tsquery"           // words with &, |, !, <->, <N>, labels and parentheses
 )
 
-// The syntaxes as the plans of 0.4.0 read them.
-const (
-	PlainWords     = "words" // the words of a term need not be adjacent
-	BasicOperators = "basic" // no weights, and phrases only of adjacent words
-)
-
 // MaxQueryBytes bounds the text from which a query is parsed.
 const MaxQueryBytes = 4096
-
-// Syntax returns the syntax in which a call reads its query. corrected is plan.Expr.Corrected.
-func Syntax(name []byte, corrected bool) string {
-	switch {
-	case !corrected && string(name) == Plain:
-		return PlainWords
-	case !corrected && string(name) == Operators:
-		return BasicOperators
-	}
-	return string(name)
-}
 
 // Parse is Simple.Parse.
 func Parse(syntax string, text []byte) (*Query, error) { return Simple.Parse(syntax, text) }
@@ -49,16 +32,12 @@ func (c Config) Parse(syntax string, text []byte) (*Query, error) {
 		for term := range bytes.FieldsFuncSeq(text, endsTerm) {
 			f = join(all, 0, f, c.phrase(term))
 		}
-	case PlainWords:
-		for word := range bytes.FieldsSeq(Normalize(nil, text)) {
-			f = join(all, 0, f, c.phrase(word))
-		}
 	case Phrase:
 		f = c.phrase(text)
 	case WebSearch:
 		f = c.parseWebSearch(text)
-	case Operators, BasicOperators:
-		return operatorParser{config: c, basic: syntax == BasicOperators}.parse(text)
+	case Operators:
+		return operatorParser{config: c}.parse(text)
 	default:
 		return nil, fault.SQL(fault.Invalid, "22023", "unknown text search syntax %q", syntax)
 	}

@@ -190,23 +190,10 @@ func undated(index string) string {
 // versioned is the version at the end of an index's name: Beats have theirs there, filebeat-9.2.1, and would begin a stream with each upgrade.
 var versioned = regexp.MustCompile(`^(.+)-\d{1,2}\.\d+\.\d+$`)
 
-// lenientSuffixes match what release bf9dab99 removed from an index name, in order. They include week numbers.
-var lenientSuffixes = []*regexp.Regexp{regexp.MustCompile(`[-_.]\d{4}[-._]\d{2}([-._]\d{2})?$`), regexp.MustCompile(`-\d+\.\d+\.\d+$`)}
-
 // ofIndex returns the name of the stream for an undated index name. A stream with the whole name takes precedence.
 func (s *streams) ofIndex(ctx context.Context, index string) string {
 	if _, err := s.find(ctx, index); fault.KindOf(err) != fault.NotFound {
 		return index
-	}
-	name := index
-	for _, suffix := range lenientSuffixes {
-		if shorter := suffix.ReplaceAllString(name, ""); shorter != name {
-			name = shorter
-			// If the catalog is unavailable, storing the rows fails too, instead of creating a second stream.
-			if t, err := s.find(ctx, name); err == nil && t.Def.LenientIngest || err != nil && fault.KindOf(err) == fault.Unavailable {
-				return name
-			}
-		}
 	}
 	if parts := versioned.FindStringSubmatch(index); parts != nil {
 		return parts[1]

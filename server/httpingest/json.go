@@ -83,9 +83,6 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 func (answer jsonAnswer) write(w http.ResponseWriter, status int, t *autoschema.Target) {
 	if t != nil {
 		answer.UndeclaredFields = t.UndeclaredFields()
-		if t.DropsFields() {
-			answer.Notes = append(answer.Notes, "fields without a column were dropped: "+strings.Join(answer.UndeclaredFields, ", ")+"; add those columns or a column extra JSONB to keep them")
-		}
 	}
 	body, _ := json.Marshal(answer) // strings and numbers cannot fail
 	answerJSON(w, status, append(body, '\n'))

@@ -30,6 +30,7 @@ type Facts struct {
 	Incomplete   []Incomplete
 	Downstream   []IncompleteReader
 	Tables       []Inconsistency
+	Unmigrated   []UpgradeFinding
 	Erasures     []BlockedErasure
 	Unerased     map[string][]string // by relation, the places that a recent erasure has given up
 	Recovery     Recovery

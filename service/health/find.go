@@ -66,6 +66,7 @@ func Find(f Facts) []Problem {
 	out = append(out, protection(f)...)
 	out = append(out, accessProblems(f)...)
 	out = append(out, inconsistentTables(f.Tables)...)
+	out = append(out, unmigratedObjects(f.Unmigrated)...)
 	out = append(out, blockedErasures(f.Erasures)...)
 	out = append(out, incompleteErasures(f.Unerased)...)
 	out = append(out, forcedRecovery(f.Recovery)...)

@@ -16,7 +16,7 @@ import (
 var (
 	// stepRetries are the delays between the attempts at a step.
 	stepRetries = retry.Backoff{Min: retry.Soon, Max: 5 * time.Second}
-	// inspectionRetries are the delays between the inspections of a table that needs attention. Each may read all rows.
+	// inspectionRetries are the delays between the attempts of an inspection or an upgrade that needs attention. Each may read all rows.
 	inspectionRetries = retry.Backoff{Min: time.Second, Max: 10 * time.Minute}
 )
 
@@ -72,6 +72,8 @@ func (x *execution) advance(ctx context.Context, job *internalv1.Job) error {
 		done.Changes, err = x.undo(ctx, job, plan)
 	case job.Kind == internalv1.Job_KIND_INSPECT_TABLE:
 		err = x.inspect(ctx, job)
+	case job.Kind == internalv1.Job_KIND_UPGRADE:
+		err = x.upgrade(ctx, job)
 	case job.Kind == internalv1.Job_KIND_ERASE:
 		err = x.Erasures.Perform(ctx, job)
 	case job.Kind == internalv1.Job_KIND_APPLY_PROJECT:
@@ -112,6 +114,9 @@ func (x *execution) handle(ctx context.Context, job *internalv1.Job, err error) 
 		again, delays = true, inspectionRetries
 	}
 	if job.Kind == internalv1.Job_KIND_TRUNCATE_STREAM && job.Irreversible || job.Kind == internalv1.Job_KIND_ERASE { // some partitions may have lost records
+		again = true
+	}
+	if job.Kind == internalv1.Job_KIND_UPGRADE { // only the operator may leave objects unmigrated
 		again = true
 	}
 	var unrecorded error

@@ -58,6 +58,7 @@ type Deps struct {
 	Snapshots Snapshots
 	Erasures  Erasures
 	Projects  Projects
+	Upgrades  Upgrades
 	Log       *slog.Logger
 	// StatementTimeout is how long a step of a job that can still be undone is repeated after transient errors.
 	StatementTimeout time.Duration

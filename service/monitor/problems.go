@@ -108,6 +108,12 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 		if job.Kind == internalv1.Job_KIND_INSPECT_TABLE && job.Error.GetSqlState() == catalog.InconsistentState {
 			f.Tables = append(f.Tables, health.Inconsistency{Table: job.Name, Findings: job.Error.Message, Job: job.Id})
 		}
+		for _, found := range job.Upgrade.GetFindings() {
+			// The operator may have replaced or dropped the object since the job's last attempt.
+			if name := c.NameOf(found.Object); c.ByName[name] != nil && c.Newest(found.Object) == found.Object {
+				f.Unmigrated = append(f.Unmigrated, health.UpgradeFinding{Object: name, Text: found.Text, Remedy: found.Remedy, Job: job.Id})
+			}
+		}
 		if job.Kind == internalv1.Job_KIND_ERASE && job.Error != nil && mon.Logs.Time().Sub(time.UnixMicro(job.StartedUs)) > 5*time.Minute {
 			f.Erasures = append(f.Erasures, health.BlockedErasure{Relation: job.Name, Error: job.Error.Message, Job: job.Id})
 		}

@@ -134,7 +134,7 @@ func (ex *Executor) SelectCurrent(ctx context.Context, q *syntax.Select, id uint
 
 // RebuildUnchanged implements erasure.SQL.Rebuild. It fails if the view or one of its dependents could give another result for the same input.
 func (ex *Executor) RebuildUnchanged(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) error {
-	create, s, err := ex.planRebuild(ctx, c, view, eraseState)
+	create, s, err := ex.planRebuild(ctx, c, view, recomputeAll)
 	if err != nil {
 		return err
 	}

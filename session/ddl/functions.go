@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/javascript"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -56,12 +55,6 @@ func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunctio
 	schema, name := before.Split(st.Name)
 	if bind.IsReservedFunction(name) || st.Aggregate != nil && bind.IsBuiltInName(name) {
 		if err := out.Notice("00000", fmt.Sprintf("%s is also a built-in function; call the new function with its schema: %s.%s(...)", name, syntax.NameText(schema), syntax.NameText(name))); err != nil {
-			return "", err
-		}
-	}
-	document := func(a syntax.FunctionArg) bool { return a.Type.Elem() == record.JSONB || a.Type.Elem() == record.Row }
-	if old.GetNoBigint() && st.JavaScript && slices.ContainsFunc(st.Args, document) {
-		if err := out.Notice("01000", fmt.Sprintf("function %s now receives the integers beyond 2^53 in its JSONB and STRUCT arguments as BigInt; use Number() where rounding is intended", name)); err != nil {
 			return "", err
 		}
 	}

@@ -28,7 +28,7 @@ const (
 	convertQuery                    // the same results, for an input whose columns have got wider types
 	renameOutput                    // the same results under another name
 	recomputeKeys                   // some keys computed again, and the same results for the others
-	eraseState                      // the same results, without any state from before an erasure
+	recomputeAll                    // the same definitions, without any earlier state: after an erasure or an upgrade
 )
 
 func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) stats.Census {
@@ -132,9 +132,9 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 func (s *succession) obstacle(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, dependent, lossy bool) string {
 	totals, exact := s.Views[old.Id], s.kind == replaceQuery || dependent && s.kind != revertQuery
 	switch {
-	case s.kind == rebuildQuery || s.kind == eraseState:
+	case s.kind == rebuildQuery || s.kind == recomputeAll:
 		return "REBUILD keeps no state"
-	case def.Alert != nil && !dependent && s.kind != convertQuery:
+	case def.Alert != nil && !dependent && s.kind != convertQuery && s.kind != continueQuery:
 		return "a new definition of an alert starts without instances"
 	case catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def):
 		return "its number of partitions changes"

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -16,7 +17,7 @@ import (
 	"github.com/millrace/millrace/sql"
 )
 
-// suspicion is a trace that an interrupted ALTER TABLE of an earlier release may have left in the rows.
+// suspicion is a fault that an earlier release may have left in the rows of a table.
 type suspicion struct {
 	checks  []*internalv1.RowCheck
 	finding string // quotes no values, because pg_monitor may read it
@@ -42,33 +43,49 @@ func (al *Alterer) InspectTable(ctx context.Context, job *internalv1.Job) error 
 	for _, name := range catalog.LeftoverColumns(c.Streams[ids.StreamID(job.Object)]) {
 		findings = append(findings, fmt.Sprintf("the hidden column %q serves no index", name))
 	}
-	for _, s := range suspicions(c, o) {
-		for _, check := range s.checks {
-			row, err := al.firstRow(ctx, check.Query, check.AsNode)
-			if now, gone := al.catalog.Snapshot().CurrentTable(job.Object); gone != nil || now.Name != o.Name || now.Stream.Schema != o.Stream.Schema {
-				return fault.New(fault.Unavailable, "table %q was altered during its inspection", o.Name)
-			}
-			if err != nil {
-				return err
-			}
-			if row != nil {
-				findings = append(findings, s.finding)
-			}
-		}
+	confirmed, err := al.confirm(ctx, o, suspicions(c, o))
+	if err != nil {
+		return err
 	}
+	findings = append(findings, confirmed...)
 	if len(findings) > 0 {
 		return fault.SQL(fault.Invalid, catalog.InconsistentState, "%s", strings.Join(findings, ", and "))
 	}
 	return nil
 }
 
+// confirm returns the findings of the suspicions for which a table has rows.
+func (al *Alterer) confirm(ctx context.Context, o *sql.Object, suspicions []suspicion) (findings []string, _ error) {
+	for _, s := range suspicions {
+		for _, check := range s.checks {
+			row, err := al.firstRow(ctx, check.Query, check.AsNode)
+			if err = cmp.Or(al.checkUnaltered(o), err); err != nil {
+				return nil, err
+			}
+			if row != nil {
+				findings = append(findings, s.finding)
+			}
+		}
+	}
+	return findings, nil
+}
+
+// checkUnaltered returns a transient error if the queries that were written for a table no longer fit it.
+func (al *Alterer) checkUnaltered(o *sql.Object) error {
+	if now, gone := al.catalog.Snapshot().CurrentTable(o.Stream.Id); gone != nil || now.Name != o.Name || now.Stream.Schema != o.Stream.Schema {
+		return fault.New(fault.Unavailable, "table %q was altered during its inspection", o.Name)
+	}
+	return nil
+}
+
+func violationOf(constraint string, checks []*internalv1.RowCheck) suspicion {
+	return suspicion{checks, fmt.Sprintf("some rows violate constraint %q", constraint)}
+}
+
 // suspicions returns the checks for the columns and constraints that a table did not have when it was created. The catalog does not record that of
 // UNIQUE constraints and foreign keys, so all of them are checked.
 func suspicions(c *catalogcache.Snapshot, o *sql.Object) (out []suspicion) {
 	from, def := rowSource{table: o}, c.Streams[ids.StreamID(o.Stream.Id)]
-	violated := func(name string, checks []*internalv1.RowCheck) {
-		out = append(out, suspicion{checks, fmt.Sprintf("some rows violate constraint %q", name)})
-	}
 	for _, col := range o.Stream.Columns {
 		first, added := firstVersion(o.Stream, col)
 		nulls := hasNoNulls(o, col.Name)
@@ -84,14 +101,14 @@ func suspicions(c *catalogcache.Snapshot, o *sql.Object) (out []suspicion) {
 	}
 	for _, check := range o.Stream.Checks {
 		if len(o.Stream.Schemas) > 0 && !slices.ContainsFunc(o.Stream.Schemas[0].Checks, func(was *millracev1.Check) bool { return was.Expression == check.Expression }) {
-			violated(check.Name, from.check(satisfies(o, check)))
+			out = append(out, violationOf(check.Name, from.check(satisfies(o, check))))
 		}
 	}
 	for _, u := range def.Uniques {
-		violated(u.Name, from.uniqueCheck(u))
+		out = append(out, violationOf(u.Name, from.uniqueCheck(u)))
 	}
 	for _, r := range def.References {
-		violated(r.Name, from.referenceCheck(c, r))
+		out = append(out, violationOf(r.Name, from.referenceCheck(c, r)))
 	}
 	return out
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -85,13 +86,13 @@ func (o *outcome) castsResults(c *catalogcache.Snapshot) bool {
 
 // keepsMeaning reports whether a change promises to apply the same definitions as before.
 func (k changeKind) keepsMeaning() bool {
-	return k == changeOptions || k == renameOutput || k == convertQuery || k == recomputeKeys || k == eraseState
+	return k == changeOptions || k == renameOutput || k == convertQuery || k == recomputeKeys || k == recomputeAll
 }
 
 // findRedefinitions adds a loss to each view that would adopt another object's new definition, in a change that promises not to. c is the
 // catalog before the change.
 func (ex *Executor) findRedefinitions(c *catalogcache.Snapshot, s *succession) {
-	for i := 0; i < len(s.outcomes) && s.kind.keepsMeaning(); i++ {
+	for i := 0; i < len(s.outcomes) && (s.kind.keepsMeaning() || s.automatic); i++ {
 		o := &s.outcomes[i]
 		if len(o.def.Inheritance.GetSelection()) > 0 || o.hasSameRows() {
 			continue
@@ -124,7 +125,7 @@ func (ex *Executor) redefinedInput(c *catalogcache.Snapshot, def *internalv1.Vie
 	switch {
 	case err != nil:
 		return plainView
-	case samePlan(def.Plan, now.Plan):
+	case plan.Equal(def.Plan, now.Plan):
 		return ""
 	case !sameCheckedReads(def.CheckedReads, now.CheckedReads):
 		return plainView
@@ -172,7 +173,7 @@ func (s *succession) errLoss(o *outcome) error {
 		text += " (" + why + ")"
 	}
 	if s.automatic {
-		return fault.SQL(fault.Conflict, "55000", "%s", text)
+		return fault.SQL(fault.Conflict, "55000", "%s", text).WithReason(ReasonDataLoss)
 	}
 	keep, where, undo := "CONTINUE AS cannot keep them in this change", "at the end of the statement", ""
 	if s.canContinue {

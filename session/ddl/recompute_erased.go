@@ -30,7 +30,7 @@ func (ex *Executor) RecomputeErased(ctx context.Context, c *catalogcache.Snapsho
 	}
 	// The catalog must not reveal the erased keys. The dependents start without state, in which they may have erased values.
 	r.Salt, r.Hashed, r.Hashes = rand.Uint64()|1, batch.AllColumns(len(r.Columns)), map[uint64]int64{}
-	r.kind, r.ancestor, r.automatic, r.lowest = eraseState, firstClean, true, slices.Repeat([]int64{math.MaxInt64}, len(r.Columns))
+	r.kind, r.ancestor, r.automatic, r.lowest = recomputeAll, firstClean, true, slices.Repeat([]int64{math.MaxInt64}, len(r.Columns))
 	if err := ex.alter.reader.CatchUp(ctx); err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
@@ -28,7 +27,7 @@ func (ex *Executor) keepUnchanged(ctx context.Context, def *internalv1.ViewDef) 
 	}
 	c := ex.catalog.Snapshot()
 	o := c.ByName[def.Name]
-	if o != nil && o.Kind == syntax.ObjectAlert && def.Alert != nil && samePlan(c.Views[ids.StreamID(o.ID)].Plan, def.Plan) {
+	if o != nil && o.Kind == syntax.ObjectAlert && def.Alert != nil && plan.Equal(c.Views[ids.StreamID(o.ID)].Plan, def.Plan) {
 		def.Plan = c.Views[ids.StreamID(o.ID)].Plan // the catalog updates an alert in place if its plan is identical
 	}
 	if o == nil || o.Kind != syntax.ObjectView || def.Alert != nil {
@@ -85,7 +84,7 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 		return false // the new bound also applies to the watermark of earlier records
 	case hasConvertedInput(c, old) && !sameTypes(catalogcache.SchemaOf(old.Columns), catalogcache.SchemaOf(def.Columns)):
 		return false
-	case samePlan(old.Plan, def.Plan) && !hasOldColumns(c, old):
+	case plan.Equal(old.Plan, def.Plan) && !hasOldColumns(c, old):
 		return true
 	case !samePlainViews(c, old, def):
 		return false
@@ -99,17 +98,6 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 	}
 	is, err := compile.Fingerprint(&sql.Object{Name: def.Name, Text: def.Sql, Columns: view.Columns, DependsOn: inputs}, names)
 	return err == nil && bytes.Equal(was, is)
-}
-
-// samePlan compares two encoded plans without the fields that depend only on the release that planned them.
-func samePlan(a, b []byte) bool {
-	p, err := plan.Unmarshal(plan.Downgrade(a))
-	q, other := plan.Unmarshal(plan.Downgrade(b))
-	if err != nil || other != nil {
-		return false
-	}
-	q.Reported, q.Revision = p.Reported, p.Revision
-	return reflect.DeepEqual(p, q)
 }
 
 // samePlainViews reports whether the plain views that a view reads are known to have the definitions that it was planned with.

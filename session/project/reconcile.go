@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -125,7 +124,7 @@ func (m *migration) isDesired(old, o object) (bool, error) {
 
 // sameOperators reports whether the encoded plans of two sinks differ at most in the ID and the name of their stream.
 func sameOperators(a, b []byte) bool {
-	operators := func(encoded []byte) []plan.Op {
+	operators := func(encoded []byte) []byte {
 		p, err := plan.Unmarshal(encoded)
 		if err != nil {
 			return nil
@@ -135,9 +134,10 @@ func sameOperators(a, b []byte) bool {
 				op.Scan.Object, op.Scan.Name = 0, ""
 			}
 		}
-		return p.Stages[0].Ops
+		encoded, _ = plan.Marshal(&plan.Plan{Version: p.Version, Stages: p.Stages[:1]}) // it has just been decoded
+		return encoded
 	}
-	return reflect.DeepEqual(operators(a), operators(b))
+	return len(a)+len(b) == 0 || plan.Equal(operators(a), operators(b))
 }
 
 // addLabels returns the statements that extend an enum, or nil if labels are removed or reordered.

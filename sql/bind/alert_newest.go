@@ -5,9 +5,6 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// NoteNewestWindow is among the notes of an alert's plan if OverNewest has changed its query.
-const NoteNewestWindow = "only the newest window is evaluated, because rows of older windows are never removed"
-
 // OverNewest returns the statement over the newest window of each key, where its query reads a view of windows as it stands; else nil. The rows of
 // windows that are over stay for ever, so nothing that they begin would be resolved, and who asks for hosts whose p99 is above 500 means how it is now.
 func OverNewest(s *syntax.CreateAlert, c sql.Catalog) *syntax.CreateAlert {

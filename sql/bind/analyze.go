@@ -36,8 +36,6 @@ type Analyzer struct {
 	windowed    map[*tree.WindowRel][]scopeColumn // the columns that windows are over
 	matched     map[*tree.MatchRel][]scopeColumn  // the same for MATCH_RECOGNIZE
 	computed    []computedExpr                    // what indexes of the tables in FROM are over
-	// sessionsFirst binds the text of a view that an earlier release planned; see noteFilteredSessions.
-	sessionsFirst bool
 
 	// OmitsDefinerReads leaves out of DependsOn what SECURITY DEFINER functions use, on which the owner of a plain view needs no privileges.
 	OmitsDefinerReads bool

@@ -218,9 +218,6 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 			if !hidden && f.Kind != syntax.FromDead {
 				info := a.Cols.Of(id)
 				info.Origin, info.Limit, info.Shown = plan.Origin{Object: origin, Column: i + 1}, c.Declared, obj.ReportedKind(i)
-				if obj.SentAsJSONB(i) {
-					info.Shown = record.DeclaredNothing
-				}
 			}
 			s.Cols, s.Names = append(s.Cols, id), append(s.Names, c.Name)
 			cols = append(cols, scopeColumn{table: syntax.TableName(f), name: c.Name, typ: c.Type, hidden: hidden || f.Kind != syntax.FromDead && obj.Hides(i) || f.Given && obj.IsGenerated(i), id: id})
@@ -278,7 +275,7 @@ func (a *Analyzer) streamTime(obj *sql.Object, s *tree.ScanRel) {
 			info := a.Cols.Of(s.Event)
 			info.Event, info.Mark, info.Timed = true, s.Mark, true
 			// The records from before an ALTER keep the delay of 0 with which the stream was created.
-			info.Ties = formats.OriginalDelay(obj.Stream) == 0 && !a.Unrevised
+			info.Ties = formats.OriginalDelay(obj.Stream) == 0
 			return // a column of the stream's own hides the hidden one
 		}
 	}

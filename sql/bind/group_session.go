@@ -6,14 +6,10 @@ import (
 	"github.com/millrace/millrace/sql/tree"
 )
 
-// noteFilteredSessions is in the notes of a plan whose WHERE was applied before GROUP BY SESSION(...). Earlier releases
-// applied it afterwards, and late_records recognizes their views by the absence of the note. Its text must not change.
-const noteFilteredSessions = "WHERE is applied before the sessions of GROUP BY are formed"
-
 // filter binds WHERE. With GROUP BY SESSION(...) it belongs below the window, which the parser has moved to FROM: a row
 // that the condition rejects must not connect two sessions. Other windows have the same rows in either order.
 func (q *selection) filter() error {
-	if q.s.Where == nil || len(q.s.From) != 1 || !q.s.From[0].Grouped || q.a.sessionsFirst {
+	if q.s.Where == nil || len(q.s.From) != 1 || !q.s.From[0].Grouped {
 		return q.where()
 	}
 	top, window := q.rel, q.rel
@@ -44,7 +40,7 @@ func (q *selection) filter() error {
 	if q.rel.NamesAny(bounds) {
 		return q.a.Src.Unsupported(q.s.Where.Pos(), "move the condition to HAVING", "a subquery in WHERE that refers to the bounds of GROUP BY SESSION is not supported")
 	}
-	q.a.Note(noteFilteredSessions)
+	q.a.Note("WHERE is applied before the sessions of GROUP BY are formed")
 	window.In[0], q.rel = q.rel, tree.Filter(top, above...)
 	return nil
 }

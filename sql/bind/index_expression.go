@@ -27,7 +27,10 @@ func (a *Analyzer) findComputed(obj *sql.Object, s *tree.ScanRel) {
 		}
 		r := NewStoredRow(obj.ExpressionSource(c.Generated), "an index")
 		first := r.Add(obj.Name, obj.Columns)
-		n, err := r.GeneratedAt(obj, i)
+		n, err := r.Generated(obj.Columns[i], c.Generated)
+		if err == nil && obj.Unmigrated && new(r.Expr(n)).MayHaveChanged() { // the index may have other values than the expression
+			continue
+		}
 		if err == nil {
 			n, err = n.Rewrite(func(n *tree.Node) (*tree.Node, error) {
 				if n.Kind == plan.ExprCol {

@@ -13,7 +13,7 @@ import (
 // callJavaScript returns the call of a JavaScript function. The script's result is JSON, which ordinary expressions convert to the declared type.
 func (b *Binder) callJavaScript(fn *syntax.Function, args []*tree.Node, pos int) (*tree.Node, error) {
 	formals := make([]*tree.Node, len(args))
-	signature := javascript.Signature{Result: scriptType(typing.FormalField(&fn.Result)), NoBigInt: fn.NoBigInt}
+	signature := javascript.Signature{Result: scriptType(typing.FormalField(&fn.Result))}
 	for i := range fn.Args {
 		signature.Args = append(signature.Args, scriptType(typing.FormalField(&fn.Args[i].ColumnDef)))
 	}

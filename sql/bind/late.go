@@ -129,8 +129,6 @@ func (a *Analyzer) lateInputs(obj *sql.Object) ([]*lateInput, error) {
 	sub := NewAnalyzer(obj.PinSource(v.Src), obj.PinCatalog(a.catalog), nil)
 	sub.Live, sub.Cols, sub.rels, sub.through, sub.runAs = true, a.Cols, a.rels, a.through, a.runAs
 	sub.traced = a.traced
-	sub.Unrevised = obj.Plan != nil && obj.Plan.Revision < plan.RevisionIdleness
-	sub.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
 	q, err := sub.query(v.Query, &env{})
 	if err != nil {
 		return nil, err

@@ -104,7 +104,7 @@ func (a *Analyzer) matchOrder(clause *syntax.MatchRecognize, m *tree.MatchRel, i
 	ascendingTime := first.Type.IsInstant() && !m.Order[0].Desc
 	switch {
 	case first.Timed && ascendingTime:
-		m.Plan.Timed, m.Plan.Lag, m.Plan.PerKey = true, first.OrderLag(), a.Live && !a.Unrevised
+		m.Plan.Timed, m.Plan.Lag, m.Plan.PerKey = true, first.OrderLag(), a.Live
 		if first.Event && slices.Contains((*in).Outs(), first.Mark) {
 			m.Mark = first.Mark
 		}

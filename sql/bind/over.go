@@ -265,7 +265,6 @@ func (b *Binder) over(o *tree.OverCall, w *syntax.WindowSpec) error {
 	if zoned && s.Interval.Months|s.Interval.Days|e.Interval.Months|e.Interval.Days != 0 {
 		o.Frame.Zone = b.timeZone()
 	}
-	o.Frame.Calendar = s.Interval.Months|e.Interval.Months != 0 || o.Frame.Zone != ""
 	return nil
 }
 

@@ -1,9 +1,6 @@
 package bind
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -45,18 +42,6 @@ func (r *Row) Generated(f record.Field, text string) (*tree.Node, error) {
 	}
 	if n, err = b.Typer().Assign(n, f.Type, f.Declared); err == nil {
 		n.Walk(func(n *tree.Node) bool { n.Kept = true; return true })
-	}
-	return n, err
-}
-
-// GeneratedAt is Generated for the i-th column of an existing relation.
-func (r *Row) GeneratedAt(obj *sql.Object, i int) (*tree.Node, error) {
-	c := obj.Stream.Columns[i]
-	old := slices.Contains(obj.UncorrectedColumns, cmp.Or(c.Number, uint32(i+1)))
-	r.a.KeepsPadding = old
-	n, err := r.Generated(obj.Columns[i], c.Generated)
-	if r.a.KeepsPadding = false; err == nil && old {
-		n.Walk(func(n *tree.Node) bool { n.Uncorrected = plan.HasCorrection(n.Func); return true })
 	}
 	return n, err
 }

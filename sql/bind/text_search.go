@@ -155,7 +155,7 @@ func (b *Binder) matchOperator(e *syntax.Operator) (*tree.Node, error) {
 	default:
 		return nil, b.src.Unsupported(document.Pos, "write to_tsvector('english', text) or to_tsvector('simple', text)", "the text search configuration of this text is unknown")
 	}
-	if isSimple(config) && isCall(query, querySyntaxes...) && isSimple(query.Args[0]) && !needsOperators(query) {
+	if isSimple(config) && isCall(query, querySyntaxes...) && isSimple(query.Args[0]) {
 		return b.Typer().Operator(plan.TextSearch, e.Op, e.Pos(), []*tree.Node{document, query.Args[1], tree.Text(query.Func, e.Pos())})
 	}
 	return b.Typer().Operator(plan.TextMatch, e.Op, e.Pos(), []*tree.Node{document, query, config})
@@ -167,13 +167,4 @@ func isSimple(config *tree.Node) bool {
 	}
 	c, _ := textsearch.ParseConfig(config.Value.Bytes)
 	return c == textsearch.Simple
-}
-
-// needsOperators reports whether a call parses a constant that the plan.TextSearch of 0.4.0 rejects.
-func needsOperators(query *tree.Node) bool {
-	if query.Func != textsearch.Operators || !isValue(query.Args[1]) {
-		return false
-	}
-	_, err := textsearch.Parse(textsearch.BasicOperators, query.Args[1].Value.Bytes)
-	return err != nil
 }

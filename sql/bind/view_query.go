@@ -1,8 +1,6 @@
 package bind
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -25,8 +23,6 @@ func (a *Analyzer) ViewQuery(obj *sql.Object) (*tree.Query, *syntax.CreateView, 
 	src, catalog, params, options := a.Src, a.catalog, a.params, a.View
 	defer func() { a.Src, a.catalog, a.params, a.View = src, catalog, params, options }()
 	a.Src, a.catalog, a.params, a.Client, a.AsView = obj.PinSource(v.Src), obj.PinCatalog(a.catalog), nil, nil, true
-	a.Unrevised = obj.Plan != nil && obj.Plan.Revision < plan.RevisionIdleness
-	a.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
 	a.View = tree.ViewOptions{Final: v.EmitFinal, Retention: v.Retention, StateTTL: v.StateTTL} // these put a transaction's records into the window of its commit
 	q, err := a.query(v.Query, &env{})
 	if err != nil {
@@ -73,7 +69,7 @@ func (a *Analyzer) storedView(obj *sql.Object) (*syntax.CreateView, error) {
 			return st, nil
 		case *syntax.CreateAlert:
 			// A trace also explains a resolved instance, whose window is no longer the newest.
-			if st.Query != nil && obj.Plan != nil && slices.Contains(obj.Plan.Notes, NoteNewestWindow) && !a.tracing() {
+			if st.Query != nil && obj.Plan != nil && obj.Plan.NewestWindow && !a.tracing() {
 				st = OverNewest(st, obj.PinCatalog(a.catalog))
 			}
 			if st != nil && st.Query != nil {

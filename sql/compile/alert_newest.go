@@ -19,6 +19,7 @@ func planNewest(s *syntax.CreateAlert, c sql.Catalog) (p *plan.Plan, dependsOn [
 	if err != nil {
 		return nil, nil, false
 	}
-	p.Notes = slices.Insert(p.Notes, 0, bind.NoteNewestWindow)
+	p.NewestWindow = true
+	p.Notes = slices.Insert(p.Notes, 0, "only the newest window is evaluated, because rows of older windows are never removed")
 	return p, dependsOn, true
 }

@@ -39,7 +39,7 @@ func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, 
 
 // FiltersAfterGrouping reports whether a view stores groups that a condition on their keys hides, which its next plan must keep.
 func FiltersAfterGrouping(view *sql.Object) bool {
-	return view.Plan != nil && slices.Contains(view.Plan.Notes, planner.NoteFilterAfterGrouping)
+	return view.Plan != nil && view.Plan.FiltersAfterGrouping
 }
 
 // HasSeparateAggregates reports whether a view has equal aggregates with different histories, which its next plan must not merge.

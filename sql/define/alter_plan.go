@@ -190,7 +190,7 @@ func (x *alteration) action(a syntax.ColumnAction) error {
 			return x.convert(a, at)
 		}
 		stored := x.obj.Columns.Index(a.Name)
-		if ch.Declared, ch.Narrower, err = x.retype(a, at); err == nil && (a.JSON != x.obj.Stream.Columns[stored].Json || x.obj.SentAsJSONB(stored)) {
+		if ch.Declared, ch.Narrower, err = x.retype(a, at); err == nil && a.JSON != x.obj.Stream.Columns[stored].Json {
 			ch.Declared, ch.JSON = nil, &a.JSON
 		}
 	}

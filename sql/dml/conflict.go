@@ -1,7 +1,6 @@
 package dml
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/millrace/millrace/plan"
@@ -35,7 +34,7 @@ func findArbiters(s *syntax.Insert, obj *sql.Object) (a Arbiters, err error) {
 		where = check.Condition
 	}
 	for i, u := range obj.Uniques {
-		named := s.Conflict != nil && syntax.SameColumns(s.Conflict, sql.ColumnNames(obj.Columns, u.Columns)) && (u.Where == nil || sameCondition(u.Where.Condition, where))
+		named := s.Conflict != nil && syntax.SameColumns(s.Conflict, sql.ColumnNames(obj.Columns, u.Columns)) && (u.Where == nil || plan.Equal(u.Where.Condition, where))
 		if all || s.Constraint != "" && s.Constraint == u.Name || named {
 			a.Uniques = append(a.Uniques, i)
 		}
@@ -58,20 +57,6 @@ func findArbiters(s *syntax.Insert, obj *sql.Object) (a Arbiters, err error) {
 	}
 	return a, s.Src.Fail(s.Conflict[0].Pos(), syntax.StateColumnRef, hint,
 		"there is no unique or exclusion constraint matching the ON CONFLICT specification")
-}
-
-// sameCondition tells whether two conditions are the same, whichever version wrote them.
-func sameCondition(a, b []byte) bool {
-	if len(a) == 0 || len(b) == 0 {
-		return false
-	}
-	if p, err := plan.Unmarshal(a); err == nil {
-		p.Version = plan.AdHocVersion
-		if again, err := plan.Marshal(p); err == nil {
-			a = again
-		}
-	}
-	return bytes.Equal(plan.Downgrade(a), plan.Downgrade(b))
 }
 
 // checkConflict checks that ON CONFLICT is about a table and its columns.

@@ -36,7 +36,7 @@ func PlanGenerated(obj *sql.Object) (*Generated, error) {
 			continue
 		}
 		r.SetSource(obj.ExpressionSource(c.Generated))
-		n, err := r.GeneratedAt(obj, i)
+		n, err := r.Generated(obj.Columns[i], c.Generated)
 		if err != nil {
 			return nil, err
 		}
@@ -54,7 +54,7 @@ func regenerate(obj *sql.Object, become []*tree.Node) error {
 		}
 		r := bind.NewStoredRow(obj.ExpressionSource(c.Generated), "a generated column") // to which literals mean the same in every session
 		first := r.Add(obj.Name, obj.Columns)
-		n, err := r.GeneratedAt(obj, i)
+		n, err := r.Generated(obj.Columns[i], c.Generated)
 		if err == nil {
 			become[i], err = n.Rewrite(func(n *tree.Node) (*tree.Node, error) {
 				if n.Kind == plan.ExprCol && n.Col >= first && n.Col < first+len(become) {

@@ -69,13 +69,11 @@ func (x *explainer) unnest(op *plan.Op, in record.Schema) {
 	}
 	calls := []string{}
 	for _, p := range u.Parts {
-		name, _ := plan.Plain(p.Func)
-		calls = append(calls, name+"("+strings.Join(args[:p.Args], ", ")+")")
+		calls = append(calls, p.Func+"("+strings.Join(args[:p.Args], ", ")+")")
 		args = args[p.Args:]
 	}
 	if len(u.Parts) == 0 {
-		name, _ := plan.Plain(u.Func)
-		calls = append(calls, name+"("+strings.Join(args, ", ")+")")
+		calls = append(calls, u.Func+"("+strings.Join(args, ", ")+")")
 	}
 	x.line(1, "unnest: %s%s", strings.Join(calls, ", "), more)
 }

@@ -78,8 +78,7 @@ func appendExpr(dst []byte, e *plan.Expr, in record.Schema, nested bool) []byte 
 		if op = infix[e.Func]; op == "" && e.Func == "neg" {
 			op = "-"
 		} else if op == "" {
-			name, _ := plan.Plain(e.Func)
-			return appendList(append(dst, name...), e.Args, in)
+			return appendList(append(dst, e.Func...), e.Args, in)
 		}
 	}
 	if nested {

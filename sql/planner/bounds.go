@@ -93,7 +93,7 @@ func sharedBounds(use *tree.SharedRel, known map[*tree.SharedDef][]bound, find f
 
 // forwardOrder returns the window bound by which window functions are ordered, if a change affects no row before it in that order.
 func (a *rewriter) forwardOrder(o *tree.OverRel) []int {
-	if a.Unrevised || len(o.Order) == 0 || o.Order[0].Desc || a.Cols.Of(o.Order[0].ID).Window == nil || slices.ContainsFunc(o.Funcs, LooksAhead) {
+	if len(o.Order) == 0 || o.Order[0].Desc || a.Cols.Of(o.Order[0].ID).Window == nil || slices.ContainsFunc(o.Funcs, LooksAhead) {
 		return nil
 	}
 	return []int{o.Order[0].ID}

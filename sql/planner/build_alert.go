@@ -13,9 +13,6 @@ import (
 // resolvedFor is how long an alert shows an instance that is over, in microseconds: 15 minutes, as long as Alertmanager is told of it.
 const resolvedFor = 15 * 60 * 1_000_000
 
-// NoteSharedLabels is among the notes of an alert's plan if its labels do not identify the rows of its query.
-const NoteSharedLabels = "several rows may have the same labels: the first one is used"
-
 // Alert is an alert while it is planned.
 type Alert struct {
 	Statement *syntax.CreateAlert
@@ -60,7 +57,8 @@ func (x *Alert) build(p *planner) *plan.Plan {
 		p.settle(st, need, append(slices.Clone(labels), tree.OrderIDs(x.Order)...)...)
 		p.narrow(st, need)
 		p.add(st, plan.Op{Kind: plan.OpTopN, TopN: &plan.TopN{Func: plan.RankRowNumber, Keys: st.positions(labels), Order: st.sortKeys(x.Order), Limit: 1, AppendOnly: appendOnly}})
-		p.a.Note(NoteSharedLabels)
+		p.a.SharedLabels = true
+		p.a.Note("several rows may have the same labels: the first one is used")
 	}
 	p.project(st, ids, names)
 	width := len(x.Outs)

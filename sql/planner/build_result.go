@@ -292,9 +292,8 @@ func (p *planner) result(s *stream, ids []int, names []string) {
 func (p *planner) plan(s *stream, q *tree.Query) *plan.Plan {
 	out := &plan.Plan{Version: plan.AdHocVersion, Stages: p.numbered(s.st), Notes: p.a.Notes}
 	if p.live {
-		out.Version = plan.Version
-		plan.Revise(out.Stages)
-		out.Revision = plan.RevisionIdleness
+		out.Version, out.Revision = plan.Version, plan.Revision
+		out.SharedLabels, out.FiltersAfterGrouping = p.a.SharedLabels, p.a.FiltersAfterGrouping
 	}
 	plan.Localize(out.Stages, p.a.Locale())
 	p.fillLanes(out.Stages)

@@ -287,7 +287,6 @@ func (p *planner) unnest(r *tree.Rel, need tree.IDSet) *stream {
 	}
 	s := p.build(r.In[0], below)
 	u := &plan.Unnest{Func: r.Unnest.Func, Parts: r.Unnest.Parts, Outer: r.Unnest.Outer, Ordinality: r.Unnest.Ordinality != 0}
-	u.Corrected = plan.HasCorrection(u.Func) || slices.ContainsFunc(u.Parts, func(part plan.UnnestPart) bool { return plan.HasCorrection(part.Func) })
 	for _, n := range r.Unnest.Args {
 		u.Args = append(u.Args, s.expr(n))
 	}

@@ -117,7 +117,7 @@ func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 // restrictions returns what the ORs among a join's conditions imply for one of its inputs alone.
 func (a *rewriter) restrictions(preds []*tree.Node, in *tree.Rel) (out []*tree.Node) {
 	for _, p := range preds {
-		if p.Kind != plan.ExprOr || a.Unrevised {
+		if p.Kind != plan.ExprOr {
 			continue
 		}
 		if n := tree.Restriction(p, tree.SetOf(in.Outs())); n != nil {

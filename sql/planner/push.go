@@ -112,9 +112,6 @@ func (a *rewriter) pushExtend(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	return tree.Filter(r, stay...)
 }
 
-// NoteFilterAfterGrouping marks a plan to which tree.ViewOptions.FilterAfterGrouping has made a difference.
-const NoteFilterAfterGrouping = "conditions on the keys stay above the grouping, which also keeps the groups that they exclude"
-
 func (a *rewriter) pushAggregate(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	keys := tree.SetOf(r.Agg.Keys)
 	if r.In[0].Kind == tree.RelExpand {
@@ -133,8 +130,8 @@ func (a *rewriter) pushAggregate(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 		return ok && !(windowed(r.In[0]) && a.usesWindow(p))
 	})
 	if a.View.FilterAfterGrouping && len(down) > 0 {
-		a.Note(NoteFilterAfterGrouping)
-		down, stay = nil, preds
+		a.Note("conditions on the keys stay above the grouping, which also keeps the groups that they exclude")
+		down, stay, a.FiltersAfterGrouping = nil, preds, true
 	}
 	r.In[0] = a.push(r.In[0], down)
 	return tree.Filter(r, stay...)

@@ -100,7 +100,7 @@ func (a *rewriter) windowFinality(r *tree.Rel) (finality, bool) {
 			f := finality{col: id, delay: info.Lag}
 			if w.Kind == tree.WindowSession { // a row that is not late can still extend a session for one gap after its end
 				f.delay = tree.Saturated(f.delay, w.Size)
-				if !a.ByTick && !a.Unrevised { // one gap later still, every row that could join the session has expired too
+				if !a.ByTick { // one gap later still, every row that could join the session has expired too
 					f.grouping, f.closes = r, []bound{{col: w.End, slack: tree.Saturated(f.delay, w.Size), retained: true}}
 				}
 			} else if !a.ByTick && a.Cols.Of(w.End).Lag == 0 {

@@ -13,8 +13,7 @@ func untilNow(r *tree.Rel) bool {
 	if r.Kind != tree.RelUnnest {
 		return false
 	}
-	name, _ := plan.Plain(r.Unnest.Func)
-	return name == "generate_series" && slices.ContainsFunc(r.Unnest.Args, tree.UsesNow)
+	return r.Unnest.Func == "generate_series" && slices.ContainsFunc(r.Unnest.Args, tree.UsesNow)
 }
 
 // checkSeries checks such a call. It returns a tree in which the call reads one row without columns.

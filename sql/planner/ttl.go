@@ -77,7 +77,7 @@ func (s *stamper) visit(r *tree.Rel) (*tree.Rel, tree.Stamp) {
 			s.applied = true
 			return r, stamps[0]
 		}
-		if s.expireKeys(r, r.Top.Keys, stamps); r.TTL != nil && !s.a.Unrevised {
+		if s.expireKeys(r, r.Top.Keys, stamps); r.TTL != nil {
 			id, ok := firstOf(r.Top)
 			r.TTL.Earliest = ok && s.a.Cols.Of(id).Timed
 		}

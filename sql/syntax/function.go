@@ -27,7 +27,6 @@ type Function struct {
 	Leakproof  bool   // likewise
 	FunctionSecurity
 	JavaScript bool       // the language is JavaScript: Written is the body, and Body is nil
-	NoBigInt   bool       // see javascript.Signature
 	Aggregate  *Aggregate // set for CREATE AGGREGATE
 	Body       *Select
 	Written    string // the body as it was written, with RETURN or BEGIN ATOMIC where it stands behind them

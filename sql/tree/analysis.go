@@ -18,26 +18,24 @@ type Analysis struct {
 	AsView bool
 	// DropsMarked says that planner.Rewrite has decided which scans of an AsView query drop late rows. Conditions that are added later do not change that.
 	DropsMarked bool
-	// Unrevised plans without the rules of plan.RevisionIdleness, for late_records of an older view.
-	Unrevised bool
-	View      ViewOptions
-	ByTick    bool // the view's windows are closed by the tick: see plan.Op's ByTick
-	Cols      ColumnTable
-	Shared    []*SharedDef // in the order in which they must be built
-	Orders    Ordered
-	Folder    Folder // nil: nothing is computed while it is planned
+	View        ViewOptions
+	ByTick      bool // the view's windows are closed by the tick: see plan.Op's ByTick
+	Cols        ColumnTable
+	Shared      []*SharedDef // in the order in which they must be built
+	Orders      Ordered
+	Folder      Folder // nil: nothing is computed while it is planned
 	// RowsOf, if not nil, estimates the rows of a stream, table or view.
 	RowsOf func(object uint64) int64
-	Notes  []string       // what was done to the query, for EXPLAIN
-	Client *record.Locale // of the client; nil: it has set nothing about times
+	Notes  []string // what was done to the query, for EXPLAIN
+	// SharedLabels and FiltersAfterGrouping become the fields of plan.Plan with these names.
+	SharedLabels, FiltersAfterGrouping bool
+	Client                             *record.Locale // of the client; nil: it has set nothing about times
 	// Changes says that it changes rows, and so reads its table even where no row can be found.
 	Changes bool
 	Shows   bool // the columns go to a client, and nowhere else: see widthOf of package sql
 	Joins   bool // the plan is to say what outer joins make NULL: see plan.Plan's Unmatched
 	ByKey   bool // a small result that nobody has put in order comes by the key of its rows: see plan.Plan's Order
 	Systems bool // there are values of types that only PostgreSQL's catalog has
-	// KeepsPadding selects the rules of 0.4.0, under which a comparison with a CHAR ignores only the trailing spaces of a constant.
-	KeepsPadding bool
 }
 
 // Ordered is the orders of subqueries in FROM. As in PostgreSQL they hold for a query that only picks from one, and within its

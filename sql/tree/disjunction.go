@@ -14,7 +14,7 @@ const maxFactored = 64
 // become the key of a join or of a correlated subquery.
 func (a *Analysis) Conditions(n *Node, out []*Node) []*Node {
 	for _, c := range Conjuncts(n, nil) {
-		if c.Kind == plan.ExprOr && !a.Unrevised {
+		if c.Kind == plan.ExprOr {
 			out = append(out, a.factor(c)...)
 		} else {
 			out = append(out, c)

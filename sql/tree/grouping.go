@@ -33,7 +33,7 @@ type Fold struct {
 	Result      record.Field
 }
 
-// Plan returns the definition for one operator. Each needs its own, because a plan's expressions are revised in place.
+// Plan returns the definition for one operator. Each needs its own, because a plan's expressions are changed in place.
 func (f *Fold) Plan() *plan.Fold {
 	columns, positions := make([]*Node, 1+len(f.Args)), map[int]int{}
 	for i, t := range append([]record.Type{f.Init.Type}, f.Args...) {

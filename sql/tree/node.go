@@ -25,8 +25,6 @@ type Node struct {
 	Declared record.Declared
 	Size     int  // nodes of the tree, a shared one counted each time
 	Kept     bool // it is of a text that is kept, and computes as for everybody
-	// Uncorrected marks a call that keeps the earlier rules of its function; see plan.HasCorrection.
-	Uncorrected bool
 	// TextKind is the target of a cast between TEXT, VARCHAR and CHAR, which may leave no other trace. It decides how trailing spaces compare.
 	TextKind *record.DeclaredKind
 }
@@ -95,7 +93,7 @@ func Same(a, b *Node) bool {
 	if a == b {
 		return true
 	}
-	if a.Kind != b.Kind || a.Type != b.Type || a.Size != b.Size || a.Col != b.Col || a.Func != b.Func || a.Uncorrected != b.Uncorrected || !SameValue(a.Value, b.Value) {
+	if a.Kind != b.Kind || a.Type != b.Type || a.Size != b.Size || a.Col != b.Col || a.Func != b.Func || !SameValue(a.Value, b.Value) {
 		return false
 	}
 	return slices.EqualFunc(a.Args, b.Args, Same)
@@ -211,7 +209,6 @@ func (n *Node) Expr(pos map[int]int) plan.Expr {
 			e.Args[i] = a.Expr(pos)
 		}
 	}
-	e.Altitudes, e.Corrected = e.ParsesGeoJSON(), e.Kind == plan.ExprCall && plan.HasCorrection(e.Func) && !n.Uncorrected
 	return e
 }
 

@@ -27,7 +27,7 @@ func (ty Typer) charOperands(name string, args []*tree.Node) []*tree.Node {
 
 // CharElements is charOperands for x op ANY (array) and x op ALL (array).
 func (ty Typer) CharElements(x, array *tree.Node) (_, _ *tree.Node, err error) {
-	if x.Type != record.Text || array.Type.Elem() != record.Text || ty.keepsPadding() {
+	if x.Type != record.Text || array.Type.Elem() != record.Text {
 		return x, array, nil
 	}
 	kind, char := ty.elementKind(array), record.Declared{Kind: record.DeclaredChar, Size: record.MaxDeclaredLength}
@@ -76,7 +76,7 @@ func (ty Typer) charAlternatives(nodes []*tree.Node) []*tree.Node {
 
 // charArrayArguments removes the trailing spaces of the texts that a function searches in an array of CHAR, or adds to it.
 func (ty Typer) charArrayArguments(name string, args []*tree.Node) []*tree.Node {
-	if len(args) < 2 || args[0].Type.Elem() != record.Text || ty.keepsPadding() || ty.elementKind(args[0]) != record.DeclaredChar ||
+	if len(args) < 2 || args[0].Type.Elem() != record.Text || ty.elementKind(args[0]) != record.DeclaredChar ||
 		!slices.Contains([]string{"array_position", "array_positions", "array_remove", "array_replace", "array_append"}, name) {
 		return args
 	}
@@ -93,7 +93,7 @@ func (ty Typer) becomesChar(n *tree.Node) bool {
 	if n.Kind == plan.ExprConst {
 		return n.Type == record.Unknown || n.Type == record.Text
 	}
-	return ty.textKind(n) == record.DeclaredVarchar && !ty.keepsPadding()
+	return ty.textKind(n) == record.DeclaredVarchar
 }
 
 // unpadded returns a text without its trailing spaces.
@@ -106,8 +106,6 @@ func unpadded(n *tree.Node) *tree.Node {
 	return n
 }
 
-func (ty Typer) keepsPadding() bool { return ty.Analysis != nil && ty.Analysis.KeepsPadding }
-
 func (ty Typer) isChar(n *tree.Node) bool { return ty.textKind(n) == record.DeclaredChar }
 
 // textKind returns how a text is declared. Unlike ModifierOf, it ignores lengths.
@@ -115,14 +113,14 @@ func (ty Typer) textKind(n *tree.Node) record.DeclaredKind {
 	switch {
 	case n.Type != record.Text:
 		return record.DeclaredNothing
-	case n.TextKind != nil && !ty.keepsPadding():
+	case n.TextKind != nil:
 		return *n.TextKind
 	case n.Kind == plan.ExprCol && ty.Analysis != nil:
 		if ty.Analysis.Cols.Of(n.Col).Char {
 			return record.DeclaredChar
 		}
 		return ty.Analysis.Cols.Of(n.Col).Limit.Kind
-	case n.Declared.Kind != record.DeclaredNothing, ty.keepsPadding():
+	case n.Declared.Kind != record.DeclaredNothing:
 	case n.Kind == plan.ExprCase:
 		return ty.caseKind(results(n.Args))
 	case n.Kind == plan.ExprCoal, n.Kind == plan.ExprCall && (n.Func == "greatest" || n.Func == "least"):

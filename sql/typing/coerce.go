@@ -73,7 +73,7 @@ func (ty Typer) unify(nodes []*tree.Node, what string, kind record.DeclaredKind)
 	if t == record.Unknown {
 		t = record.Text
 	}
-	if t == record.Text && kind == record.DeclaredChar && !ty.keepsPadding() {
+	if t == record.Text && kind == record.DeclaredChar {
 		nodes = ty.charAlternatives(nodes)
 	}
 	if t.Elem() == record.Row {

@@ -40,7 +40,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 	if len(t.marks) == 0 {
 		return nil
 	}
-	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in)), Idleness: t.View.Plan.Revision >= plan.RevisionIdleness}
+	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in))}
 	// The lanes of a topic have one watermark: one without records must not hold back the others, as another stream would. A plan may read them
 	// several times.
 	type reading struct {

@@ -130,7 +130,7 @@ type StreamTime struct {
 type Period struct {
 	Through ids.Tick // ignored for the last period
 	Idle    ids.Tick // 0: partitions are never idle
-	// Restarts says that the idle time of its partitions starts again after a pause, with ClockPlan.Idleness.
+	// Restarts says that the idle time of its partitions starts again after a pause.
 	Restarts bool
 	// Behind is how far the watermark and the horizon lag behind the tick at most, in microseconds; 0: there is no limit.
 	Behind int64
@@ -152,10 +152,9 @@ func (s *StreamTime) periodAt(tick ids.Tick) (_ *Period, next ids.Tick) {
 type ClockPlan struct {
 	Streams []StreamTime
 	Places  []ClockPlace // by the group's source
-	// Idleness selects the rules of plan.RevisionIdleness. The stage's watermark can then be ahead of a stream's, so it is stored
-	// after those of the streams. Initial is to it what StreamTime.Initial is to a stream.
-	Idleness bool
-	Initial  WatermarkValue
+	// Initial is to the stage's own watermark what StreamTime.Initial is to a stream. That watermark can be ahead of an idle stream's, so it is
+	// stored after those of the streams.
+	Initial WatermarkValue
 }
 
 // WatermarkID identifies element i of Cut.Watermarks among the stages of a view. The ID of a stage's own watermark is derived from
@@ -222,7 +221,7 @@ func (c *Clock) update() bool {
 	c.scratch = c.scratch[:0]
 	for i, w := range c.streams {
 		s := &c.plan.Streams[i]
-		idle := c.plan.Idleness && w.allIdle && (w.current.Set || !s.Awaited)
+		idle := w.allIdle && (w.current.Set || !s.Awaited)
 		period, _ := s.periodAt(c.now)
 		floor := WatermarkValue{Set: period.HasFloor, Value: period.Floor}.orNone()
 		marks := operator.Marks{Watermark: max(w.current.orNone(), floor), Horizon: max(w.horizon.orNone(), floor)}
@@ -232,7 +231,7 @@ func (c *Clock) update() bool {
 	last := c.CurrentStep()
 	next := MarkStep{Marks: last.At(c.now - 1), Streams: c.scratch}
 	if c.Current = next.At(c.now); !byTime {
-		if c.plan.Idleness && slowest.value < c.Current.Watermark {
+		if slowest.value < c.Current.Watermark {
 			c.Current.Lagging, c.Current.Slowest = true, slowest.value
 		}
 		c.each = nil
@@ -255,7 +254,7 @@ func (c *Clock) Observe(source int, p Position) {
 		return
 	}
 	w := c.streams[at.Stream]
-	if c.plan.Idleness && w.allIdle && p.LastTick > w.sources[at.Source].last {
+	if w.allIdle && p.LastTick > w.sources[at.Source].last {
 		c.resume(w, p.LastTick)
 	}
 	w.observe(at.Source, p)
@@ -305,8 +304,6 @@ func (c *Clock) Watermarks() []WatermarkValue {
 	for i, w := range c.streams {
 		out[i] = w.current
 	}
-	if own := c.Current.Watermark; c.plan.Idleness {
-		out = append(out, WatermarkValue{Set: own != operator.NoWatermark, Value: own})
-	}
-	return out
+	own := c.Current.Watermark
+	return append(out, WatermarkValue{Set: own != operator.NoWatermark, Value: own})
 }

@@ -9,11 +9,11 @@ import (
 )
 
 // twoStreams has the sources 0 and 1 in one stream, and 2 and 3 in another.
-func twoStreams(idleness bool) *ClockPlan {
+func twoStreams() *ClockPlan {
 	stream := func() StreamTime {
 		return StreamTime{Periods: []Period{{Idle: 100, Restarts: true}}, Born: 1000, Absent: make([]bool, 2)}
 	}
-	return &ClockPlan{Streams: []StreamTime{stream(), stream()}, Places: []ClockPlace{{0, 0}, {0, 1}, {1, 0}, {1, 1}}, Idleness: idleness}
+	return &ClockPlan{Streams: []StreamTime{stream(), stream()}, Places: []ClockPlace{{0, 0}, {0, 1}, {1, 0}, {1, 1}}}
 }
 
 func startClock(p *ClockPlan, at Cut) *Clock {
@@ -29,18 +29,14 @@ func TestClockIdleness(t *testing.T) {
 		source   int // -1: no batch
 		at, want int64
 	}
-	for name, c := range map[string]struct {
-		idleness bool
-		events   []event
-	}{
-		"an idle stream is left out":      {true, []event{{1050, 0, 5, none}, {1100, -1, 0, 5}, {1120, 0, 7, 7}}},
-		"an older view waits for it":      {false, []event{{1050, 0, 5, none}, {9000, -1, 0, none}}},
-		"a pause restarts the idle time":  {true, []event{{2000, 0, 900, none}, {2010, 1, 5, none}, {2020, 2, 6, none}, {2030, 3, 7, 5}}},
-		"silent partitions are idle then": {true, []event{{2000, 0, 5, none}, {2099, 0, 6, none}, {2100, -1, 0, 6}}},
-		"a stream that wakes is awaited":  {true, []event{{1090, 0, 5, none}, {1110, 2, 1, 5}, {1180, 0, 9, 5}, {1210, -1, 0, 9}}},
+	for name, events := range map[string][]event{
+		"an idle stream is left out":      {{1050, 0, 5, none}, {1100, -1, 0, 5}, {1120, 0, 7, 7}},
+		"a pause restarts the idle time":  {{2000, 0, 900, none}, {2010, 1, 5, none}, {2020, 2, 6, none}, {2030, 3, 7, 5}},
+		"silent partitions are idle then": {{2000, 0, 5, none}, {2099, 0, 6, none}, {2100, -1, 0, 6}},
+		"a stream that wakes is awaited":  {{1090, 0, 5, none}, {1110, 2, 1, 5}, {1180, 0, 9, 5}, {1210, -1, 0, 9}},
 	} {
-		clock := startClock(twoStreams(c.idleness), Cut{Tick: 1000})
-		for _, e := range c.events {
+		clock := startClock(twoStreams(), Cut{Tick: 1000})
+		for _, e := range events {
 			if clock.Step(e.tick-1, nil); e.source >= 0 {
 				clock.Observe(e.source, Position{LastTick: e.tick, HasEvent: true, MaxEvent: e.at})
 			}
@@ -55,7 +51,7 @@ func TestClockIdleness(t *testing.T) {
 func TestClockIsDeterministic(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		p := twoStreams(true)
+		p := twoStreams()
 		p.Streams[0].Periods[0].Behind, p.Streams[1].Periods[0].Behind, p.Streams[1].Awaited = 150*rng.Int64N(2), 400*rng.Int64N(2), rng.IntN(2) == 0
 		cut := Cut{Tick: 1000, Positions: make([]Position, 4)}
 		sparse := startClock(p, cut)

@@ -48,7 +48,7 @@ func PositionOf(m *internalv1.SourcePosition) Position {
 type Cut struct {
 	Tick       ids.Tick
 	Positions  []Position
-	Watermarks []WatermarkValue // of the streams that the marks depend on; see also ClockPlan.Idleness
+	Watermarks []WatermarkValue // of the streams that the marks depend on; see also ClockPlan.Initial
 }
 
 // Lowest returns the place from which a group can serve targets with these cuts: for each source the lowest position.

@@ -12,7 +12,7 @@ type WatermarkValue struct {
 	Set   bool
 	Value int64
 	// Resumed is the last tick in which records arrived while all partitions were idle. The idle time of every partition starts
-	// again there. It is 0 without ClockPlan.Idleness.
+	// again there.
 	Resumed ids.Tick
 }
 

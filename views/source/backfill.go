@@ -171,8 +171,7 @@ func (c *chunk) backfillOutput() error {
 		if sc.out.rows, rows, err = s.up.Rows(created); err != nil {
 			return err
 		}
-		// Older plans that read only the tick date all rows at their creation, and a recomputation must do the same.
-		ticks := s.view.Plan.Revision >= plan.RevisionIdleness && s.view.Plan.Stamped() && slices.Contains(s.plan.Columns, plan.ColTick)
+		ticks := s.view.Plan.Stamped() && slices.Contains(s.plan.Columns, plan.ColTick)
 		sc.out.rows.Stamped = s.plan.InputView != 0 && (ticks || slices.Contains(s.plan.Columns, plan.ColArrival))
 		s.baseRows.Add(rows)
 	}

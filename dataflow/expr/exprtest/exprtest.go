@@ -26,12 +26,5 @@ func Integer(v int64) plan.Expr {
 // Comparisons lists the function names of the comparison operators.
 var Comparisons = []string{"eq", "ne", "lt", "le", "gt", "ge"}
 
-// Revised returns e with the latest revisions of its functions, as in a new view.
-func Revised(e plan.Expr) *plan.Expr {
-	exprs := []plan.Expr{e}
-	plan.Revise([]plan.Stage{{Ops: []plan.Op{{Project: &plan.Project{Exprs: exprs}}}}})
-	return &exprs[0]
-}
-
 // Text returns a TEXT value.
 func Text(s string) record.Value { return record.Value{Type: record.Text, Bytes: []byte(s)} }

@@ -8,11 +8,10 @@ import (
 // Functions returns the functions that format and parse values by a pattern.
 func Functions() kernel.Family {
 	return kernel.Family{
-		Scalar:  []map[string]kernel.Impl{formatImpls, parseTimeImpls, numberCharImpls, formatIntervalImpls},
-		Revised: []map[string]kernel.Impl{formatRevised, parseTimeRevised},
+		Scalar: []map[string]kernel.Impl{formatImpls, parseTimeImpls, numberCharImpls, formatIntervalImpls},
 		Localized: map[string]func(*record.Locale) kernel.Impl{
 			"to_char(timestamptz, text)": func(l *record.Locale) kernel.Impl { return kernel.NullIfInfinite(0, toChar(timeFormat{clocks: l})) },
-			"to_timestamp(text, text)":   func(l *record.Locale) kernel.Impl { return patternCall(false, l, record.RoundTimestamp) },
+			"to_timestamp(text, text)":   func(l *record.Locale) kernel.Impl { return patternCall(l, record.RoundTimestamp) },
 		},
 	}
 }

@@ -14,7 +14,7 @@ import (
 // formatIntervalImpls is to_char of intervals.
 var formatIntervalImpls = map[string]kernel.Impl{
 	"to_char(interval, text)": {New: func() kernel.Func {
-		f := timeFormat{former: true}
+		f := timeFormat{anyCase: true}
 		return kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) {
 			v, pattern := c.Args[0], kernel.BytesArg(c, 1, i)
 			if len(pattern) == 0 {

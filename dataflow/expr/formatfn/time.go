@@ -14,14 +14,10 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// formatImpls is to_char of times, formatRevised its revision (see plan.Revise).
-var formatImpls, formatRevised = formatFunctions(true), formatFunctions(false)
-
-func formatFunctions(former bool) map[string]kernel.Impl {
-	return map[string]kernel.Impl{
-		"to_char(timestamptz, text)": kernel.NullIfInfinite(0, toChar(timeFormat{former: former})),
-		"to_char(timestamp, text)":   kernel.NullIfInfinite(0, toChar(timeFormat{former: former, local: true})),
-	}
+// formatImpls is to_char of times.
+var formatImpls = map[string]kernel.Impl{
+	"to_char(timestamptz, text)": kernel.NullIfInfinite(0, toChar(timeFormat{})),
+	"to_char(timestamp, text)":   kernel.NullIfInfinite(0, toChar(timeFormat{local: true})),
 }
 
 // toChar writes times.
@@ -42,7 +38,7 @@ func toChar(f timeFormat) kernel.Impl {
 
 // timeFormat is a pattern of to_char, cut into its parts; it remembers the last one.
 type timeFormat struct {
-	former  bool // keywords are known in mixed case too, but not all in lower case; numbers are read up to their width
+	anyCase bool // keywords are known in mixed case too, as in the patterns of intervals and JSON paths
 	local   bool // the times have no time zone to be named
 	clocks  *record.Locale
 	exact   bool // a text is read if it has all that the pattern has, and nothing else
@@ -177,8 +173,8 @@ func (f *timeFormat) quoted(s string) string {
 // keywordOf returns the keyword that s begins with, the longest one; -1: none. Where a keyword in lower case has no meaning of its
 // own, it is the one in upper case.
 func (f *timeFormat) keywordOf(s string) int {
-	if f.former {
-		return formerKeywordOf(s)
+	if f.anyCase {
+		return keywordInAnyCase(s)
 	}
 	found, length := -1, 0
 	for k, word := range formatKeywords {
@@ -194,8 +190,8 @@ func (f *timeFormat) keywordOf(s string) int {
 	return found
 }
 
-// formerKeywordOf is keywordOf as views of old have it.
-func formerKeywordOf(s string) int {
+// keywordInAnyCase is keywordOf for timeFormat.anyCase.
+func keywordInAnyCase(s string) int {
 	for k, word := range formatKeywords {
 		if strings.HasPrefix(s, word) {
 			return k

@@ -13,21 +13,15 @@ import (
 
 // parseTimeImpls is to_date and to_timestamp of text by a pattern, the reverse of to_char. Patterns of weeks, quarters, Roman
 // numerals, Julian days and time zones' names are not read.
-//
-// parseTimeRevised is their revision (see plan.Revise).
-var parseTimeImpls, parseTimeRevised = parseTimeFunctions(true), parseTimeFunctions(false)
-
-func parseTimeFunctions(former bool) map[string]kernel.Impl {
-	return map[string]kernel.Impl{
-		"to_timestamp(text, text)": patternCall(former, nil, record.RoundTimestamp),
-		"to_date(text, text)":      patternCall(former, nil, func(t int64, _ int) int64 { return number.FloorDiv(t, number.MicrosPerDay) }),
-	}
+var parseTimeImpls = map[string]kernel.Impl{
+	"to_timestamp(text, text)": patternCall(nil, record.RoundTimestamp),
+	"to_date(text, text)":      patternCall(nil, func(t int64, _ int) int64 { return number.FloorDiv(t, number.MicrosPerDay) }),
 }
 
 // patternCall is f of the time that is read, which is l's unless the text tells a zone, and of the digits of a second that the pattern asks for.
-func patternCall(former bool, l *record.Locale, f func(t int64, digits int) int64) kernel.Impl {
+func patternCall(l *record.Locale, f func(t int64, digits int) int64) kernel.Impl {
 	return kernel.Impl{New: func() kernel.Func {
-		p := timeFormat{former: former}
+		var p timeFormat
 		return func(c *kernel.Call) {
 			for i := range c.N {
 				if c.Null(i) {
@@ -54,7 +48,7 @@ func patternCall(former bool, l *record.Locale, f func(t int64, digits int) int6
 
 // patternReader holds what was read of a text.
 type patternReader struct {
-	former               bool
+	exact                bool // see ParseExact
 	fixed                bool // a number has no more digits than its field: other digits follow
 	text, rest           string
 	year, month, day     int64
@@ -69,7 +63,7 @@ type patternReader struct {
 
 // read reads the fields of s.
 func (f *timeFormat) read(s string) (*patternReader, error) {
-	r := &patternReader{former: f.former, text: s, rest: s, month: 1, day: 1, digits: 6}
+	r := &patternReader{exact: f.exact, text: s, rest: s, month: 1, day: 1, digits: 6}
 	for i := range f.parts {
 		p := &f.parts[i]
 		if r.rest == "" && i > 0 && !f.exact {
@@ -123,7 +117,7 @@ const maxDigits = 10
 // number reads up to width digits, or all that there are where no other field follows.
 func (r *patternReader) number(word string, width int) (n int64, digits int, err error) {
 	r.rest = strings.TrimLeft(r.rest, " ")
-	if !r.former && !r.fixed {
+	if !r.exact && !r.fixed {
 		width = maxDigits
 	}
 	neg := false
@@ -256,7 +250,7 @@ func (r *patternReader) fraction(word string) error {
 	}
 	r.frac = n
 	switch {
-	case r.former || err != nil:
+	case r.exact || err != nil:
 	case n >= number.MicrosPerSecond || word == "MS" && digits > 3:
 		err = errOutOfRange(r.text)
 	case word[0] == 'F':
@@ -311,7 +305,7 @@ func (r *patternReader) result() (int64, error) {
 	}
 	days, err := timefn.MakeDate(year, r.month, r.day)
 	if r.dayOfYear > 0 {
-		if r.year == 0 && !r.former {
+		if r.year == 0 && !r.exact {
 			return 0, fault.SQL(fault.Invalid, "22007", "cannot calculate day of year without year information")
 		}
 		if days, err = timefn.MakeDate(year, 1, 1); err == nil && r.dayOfYear > r.lastDay(year) {
@@ -328,7 +322,7 @@ func (r *patternReader) result() (int64, error) {
 
 // lastDay returns the highest day that a year has, or that is taken for one.
 func (r *patternReader) lastDay(year int64) int64 {
-	if _, err := timefn.MakeDate(year, 2, 29); err != nil && !r.former {
+	if _, err := timefn.MakeDate(year, 2, 29); err != nil && !r.exact {
 		return 365
 	}
 	return 366
@@ -348,7 +342,7 @@ type Parsed struct {
 
 // ParseExact parses text that must match a pattern of to_timestamp exactly, as the datetime method of a JSON path requires.
 func ParseExact(text, pattern string) (Parsed, error) {
-	f := timeFormat{former: true}
+	f := timeFormat{anyCase: true}
 	f.set([]byte(pattern))
 	f.exact = true
 	read, err := f.read(text)

@@ -198,11 +198,3 @@ func withinDistance(a, b geometry.Geometry, limit float64) (bool, error) {
 	d, ok, err := geometry.Distance(a, b)
 	return ok && d <= limit, err
 }
-
-// RejectAltitude appends the text of a geometry, or fails if it has altitudes. It is for plans without plan.Expr.Altitudes.
-func RejectAltitude(dst, text []byte) ([]byte, error) {
-	if geometry.HasAltitude(text) {
-		return dst, fault.SQL(fault.Unsupported, "0A000", "an earlier release planned this expression without support for altitudes; run ALTER MATERIALIZED VIEW ... REBUILD")
-	}
-	return append(dst, text...), nil
-}

@@ -26,9 +26,8 @@ type pathRun struct {
 	work    int       // done so far, of maxPathWork
 	err     error     // why the run ended
 
-	zone      *record.Locale                 // with zones: the zone of a date or timestamp that has none; nil for UTC
-	corrected bool                           // see plan.Expr.Corrected
-	patterns  map[*regexp.Regexp]*are.Regexp // the Unicode forms of the current path's patterns; nil for one that needs none
+	zone     *record.Locale                 // with zones: the zone of a date or timestamp that has none; nil for UTC
+	patterns map[*regexp.Regexp]*are.Regexp // the Unicode forms of the current path's patterns; nil for one that needs none
 }
 
 // maxPathWork bounds what a path does for one row, in about nanoseconds: .** over a document that nests, or predicates over

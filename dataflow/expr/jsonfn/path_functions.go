@@ -47,8 +47,8 @@ type pathCaller struct {
 var noPathVars = []byte("{}")
 
 // start reads row i's path and the arguments behind it.
-func (p *pathCaller) start(args []kernel.Vector, i int, corrected bool, zone *record.Locale) error {
-	p.run.corrected, p.run.zone = corrected, zone
+func (p *pathCaller) start(args []kernel.Vector, i int, zone *record.Locale) error {
+	p.run.zone = zone
 	at := func(k int) []byte { return args[k].Col.At(i & args[k].Mask) }
 	if text := at(1); !p.known || p.text != string(text) {
 		p.text, p.known, p.run.patterns = string(text), true, nil
@@ -73,8 +73,8 @@ func (p *pathCaller) start(args []kernel.Vector, i int, corrected bool, zone *re
 }
 
 // query returns what the path gives for row i, until the next call.
-func (p *pathCaller) query(args []kernel.Vector, i int, corrected bool, zone *record.Locale) ([]pathValue, error) {
-	if err := p.start(args, i, corrected, zone); err != nil {
+func (p *pathCaller) query(args []kernel.Vector, i int, zone *record.Locale) ([]pathValue, error) {
+	if err := p.start(args, i, zone); err != nil {
 		return nil, err
 	}
 	found, _, err := p.find(args[0].Col.At(i & args[0].Mask))
@@ -105,7 +105,7 @@ func pathExists(p *pathCaller) kernel.Func {
 			if c.Null(i) {
 				continue
 			}
-			err := p.start(c.Args, i, c.Corrected, c.Locale)
+			err := p.start(c.Args, i, c.Locale)
 			var s pathStatus
 			if err == nil {
 				s, err = p.run.over(p.path, kernel.BytesArg(c, 0, i), nil)
@@ -130,7 +130,7 @@ func pathMatch(p *pathCaller) kernel.Func {
 			if c.Null(i) {
 				continue
 			}
-			found, err := p.query(c.Args, i, c.Corrected, c.Locale)
+			found, err := p.query(c.Args, i, c.Locale)
 			kind := byte(0)
 			if len(found) == 1 {
 				kind = found[0].kind()
@@ -151,7 +151,7 @@ func pathMatch(p *pathCaller) kernel.Func {
 
 func pathArray(p *pathCaller) kernel.Func {
 	return kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) {
-		found, err := p.query(c.Args, i, c.Corrected, c.Locale)
+		found, err := p.query(c.Args, i, c.Locale)
 		dst = append(dst, '[')
 		for k := 0; k < len(found) && err == nil; k++ {
 			if k > 0 {
@@ -165,7 +165,7 @@ func pathArray(p *pathCaller) kernel.Func {
 
 func pathFirst(p *pathCaller) kernel.Func {
 	return kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) {
-		found, err := p.query(c.Args, i, c.Corrected, c.Locale)
+		found, err := p.query(c.Args, i, c.Locale)
 		if err != nil {
 			return dst, err
 		}
@@ -194,7 +194,7 @@ func pathSeries(zones bool) func(*kernel.SetCall) kernel.SetFunc {
 			if s.AnyNull(i) {
 				return nil
 			}
-			found, err := p.query(s.Args, i, s.Corrected, s.Locale)
+			found, err := p.query(s.Args, i, s.Locale)
 			for k := 0; k < len(found) && err == nil; k++ {
 				if item, err = p.write(item[:0], found[k]); err != nil {
 					break

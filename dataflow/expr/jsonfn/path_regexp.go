@@ -9,7 +9,7 @@ import (
 
 // matches evaluates like_regex.
 func (r *pathRun) matches(re *regexp.Regexp, text []byte) bool {
-	if !r.corrected || are.IsASCII(text) {
+	if are.IsASCII(text) {
 		return re.Match(text)
 	}
 	extended, known := r.patterns[re]

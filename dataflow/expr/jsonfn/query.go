@@ -79,7 +79,7 @@ func (q *jsonQuery) row(c *kernel.Call, i int) (record.Value, error) {
 		}
 		q.how, q.said = how, string(said)
 	}
-	if err := q.path.start(c.Args[:queryHow], i, c.Corrected, nil); err != nil {
+	if err := q.path.start(c.Args[:queryHow], i, nil); err != nil {
 		return record.Value{}, err
 	}
 	q.path.run.throw = q.how.ErrorOnError

@@ -35,12 +35,8 @@ type Call struct {
 
 	// Locale is the statement's locale, or nil for the default one.
 	Locale *record.Locale
-	// Corrected is plan.Expr.Corrected.
-	Corrected bool
 	// CastsBigInt marks the cast from BIGINT to NUMERIC, which PassCoefficients can omit.
 	CastsBigInt bool
-	// RejectsLaterValues turns results for which record.IsLater is true into errors, for views that predate such values.
-	RejectsLaterValues bool
 	// PerRow forces an evaluation for each row, even if all arguments are scalars.
 	PerRow bool
 
@@ -205,9 +201,6 @@ func (c *Call) Fail(i int, err error) {
 // EndBytes completes row i of a variable-length result. b is Out.Bytes with the value appended at offset mark. The row fails
 // if err is not nil or the size limit is exceeded.
 func (c *Call) EndBytes(i, mark int, b []byte, err error) {
-	if c.RejectsLaterValues && err == nil && record.IsLater(c.Out.Type, b[mark:]) {
-		err = ErrLaterValue
-	}
 	switch {
 	case err != nil:
 		c.Out.Bytes = c.Out.Bytes[:mark]

@@ -140,7 +140,7 @@ func TestCoefficients(t *testing.T) {
 		var errors [2]int64
 		for k := range got {
 			errs := kernel.NewFaults(kernel.Live)
-			x, err := expr.Compile(exprtest.Revised(e), schema, expr.Statement{}, errs)
+			x, err := expr.Compile(&e, schema, expr.Statement{}, errs)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -5,9 +5,6 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// ErrLaterValue is the error of Call.RejectsLaterValues.
-var ErrLaterValue = fault.SQL(fault.Unsupported, "0A000", "the view was created before infinite numbers and multidimensional arrays were supported; recreate the view")
-
 // Errors of calls that are common enough to be made once.
 var (
 	// ErrTextLength reports a result above MaxTextBytes.

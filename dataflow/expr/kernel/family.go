@@ -7,10 +7,6 @@ import "github.com/millrace/millrace/record"
 type Family struct {
 	// Scalar has the scalar functions, usually in one map per source file.
 	Scalar []map[string]Impl
-	// Revised has corrected versions of functions in Scalar. Existing views keep the original ones; see plan.Revise.
-	Revised []map[string]Impl
-	// Corrected has the versions for calls with plan.Expr.Corrected. A kernel that is never fused can read Call.Corrected instead.
-	Corrected map[string]Impl
 	// Localized has the versions of functions in Scalar for a session with its own time zone or date style.
 	Localized map[string]func(*record.Locale) Impl
 	// Sets has the set-returning functions.

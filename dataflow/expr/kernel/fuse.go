@@ -15,7 +15,7 @@ func Fuse(signature string, args []Expression) (both Impl, all []Expression, ok 
 		return Impl{}, nil, false
 	}
 	inner, ok := args[0].(*Call)
-	if !ok || inner.RejectsLaterValues {
+	if !ok {
 		return Impl{}, nil, false
 	}
 	if both, ok = inner.within[signature]; !ok {

@@ -8,10 +8,6 @@ type SetCall struct {
 	Elements []record.Column
 	// Args has the values of the arguments.
 	Args []Vector
-	// Latest selects the function's latest revision; see plan.Revise.
-	Latest bool
-	// Corrected is plan.Unnest.Corrected.
-	Corrected bool
 	// Locale is the statement's locale, or nil for the default one.
 	Locale *record.Locale
 }

@@ -8,9 +8,7 @@ import (
 // Functions returns the regular expression functions.
 func Functions() kernel.Family {
 	return kernel.Family{
-		Scalar:    []map[string]kernel.Impl{regexpImpls},
-		Revised:   []map[string]kernel.Impl{regexpRevised},
-		Corrected: regexpFunctions(regexpMemo{corrected: true}),
+		Scalar: []map[string]kernel.Impl{regexpFunctions()},
 		Sets: map[string]kernel.SetImpl{
 			"regexp_matches(text, text)":              regexpSeries(regexpMatches, record.ArrayOf(record.Text)),
 			"regexp_matches(text, text, text)":        regexpSeries(regexpMatches, record.ArrayOf(record.Text)),

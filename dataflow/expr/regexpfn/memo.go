@@ -2,7 +2,6 @@ package regexpfn
 
 import (
 	"errors"
-	"fmt"
 	"regexp"
 	"regexp/syntax"
 	"strings"
@@ -15,15 +14,11 @@ import (
 
 // regexpMemo remembers the last regular expression, which mostly is the only one, and finds its matches.
 //
-// They are PostgreSQL's (see package are). What is written in RE2's syntax alone, such as \pL, and what a view of old calls (see
-// plan.Revise) matches as package regexp does: the first alternative that leads to a match.
+// They are PostgreSQL's (see package are). A pattern that is valid only in RE2's syntax, such as \pL, matches as package regexp does: by the first
+// alternative that leads to a match. Classes and word boundaries follow Unicode. That is slower, so ASCII texts use the ASCII form of an ASCII pattern.
 type regexpMemo struct {
-	former bool // always as package regexp
-	// corrected makes classes and word boundaries follow Unicode. That is slower, so ASCII texts still use the ASCII form of an ASCII pattern.
-	// It also allows lookaround and back references. In an older view they must keep failing, or it would retract rows that it never added.
-	corrected bool
-	unicode   bool        // this memo always compiles the Unicode form
-	twin      *regexpMemo // the Unicode form; nil until a text needs it
+	unicode bool        // this memo always compiles the Unicode form
+	twin    *regexpMemo // the Unicode form; nil until a text needs it
 
 	pattern, flags string
 	known, all     bool
@@ -42,7 +37,7 @@ func (m *regexpMemo) of(pattern []byte, flags string) (all bool, err error) {
 	if m.known && m.pattern == string(pattern) && m.flags == flags {
 		return m.all, m.err
 	}
-	*m = regexpMemo{former: m.former, corrected: m.corrected, unicode: m.unicode, pattern: string(pattern), flags: flags, known: true}
+	*m = regexpMemo{unicode: m.unicode, pattern: string(pattern), flags: flags, known: true}
 	mode := regexpMode{dot: true} // as in PostgreSQL, . matches a newline
 	for _, f := range flags {
 		if f == 'g' {
@@ -53,13 +48,8 @@ func (m *regexpMemo) of(pattern []byte, flags string) (all bool, err error) {
 		}
 	}
 	m.whole = mode.pattern(m.pattern)
-	if m.former {
+	if err = m.compile(mode); err == nil {
 		m.re, err = regexp.Compile(m.whole)
-	}
-	if m.re == nil { // or written as only PostgreSQL has it
-		if err = m.compile(mode); err == nil {
-			m.re, err = regexp.Compile(m.whole)
-		}
 	}
 	if err != nil {
 		m.err = fault.SQL(fault.Invalid, "2201B", "invalid regular expression: %v", err)
@@ -75,13 +65,11 @@ func (m *regexpMemo) of(pattern []byte, flags string) (all bool, err error) {
 // compile sets exact, and whole to what package regexp is to take for it.
 func (m *regexpMemo) compile(mode regexpMode) error {
 	pattern := mode.embedded(m.pattern)
-	unicode := m.unicode || m.corrected && !are.IsASCII([]byte(pattern))
-	exact, err := are.Compile(pattern, are.Flags{Fold: mode.fold, Lines: mode.lines, Dot: mode.dot, Loose: mode.loose, Unicode: unicode, Extended: m.corrected})
+	unicode := m.unicode || !are.IsASCII([]byte(pattern))
+	exact, err := are.Compile(pattern, are.Flags{Fold: mode.fold, Lines: mode.lines, Dot: mode.dot, Loose: mode.loose, Unicode: unicode, Extended: true})
 	switch {
 	case errors.Is(err, are.ErrForeign):
 		return nil
-	case errors.Is(err, are.ErrExtended):
-		return fmt.Errorf("%w in an object that was created before all nodes ran 0.5.0; recreate or rebuild it", err)
 	case err != nil:
 		return err
 	}
@@ -91,11 +79,11 @@ func (m *regexpMemo) compile(mode regexpMode) error {
 
 // forText returns the memo that matches s correctly.
 func (m *regexpMemo) forText(s []byte) (*regexpMemo, error) {
-	if !m.corrected || m.exact == nil || !m.exact.AssumesASCII() || are.IsASCII(s) {
+	if m.exact == nil || !m.exact.AssumesASCII() || are.IsASCII(s) {
 		return m, nil
 	}
 	if m.twin == nil {
-		m.twin = &regexpMemo{corrected: true, unicode: true}
+		m.twin = &regexpMemo{unicode: true}
 		_, _ = m.twin.of([]byte(m.pattern), m.flags) // it keeps the error
 	}
 	return m.twin, m.twin.err
@@ -143,7 +131,7 @@ func (m *regexpMemo) tooComplex(s []byte, err error) error {
 // another one.
 func (m *regexpMemo) each(s []byte, from int, f func(at []int) bool) error {
 	if m.exact == nil {
-		m.eachFormer(s, from, f)
+		m.eachRE2(s, from, f)
 		return nil
 	}
 	m, err := m.forText(s)
@@ -163,8 +151,8 @@ func (m *regexpMemo) each(s []byte, from int, f func(at []int) bool) error {
 	return nil
 }
 
-// eachFormer is each as package regexp has it: no empty match behind another one.
-func (m *regexpMemo) eachFormer(s []byte, from int, f func(at []int) bool) {
+// eachRE2 is each as package regexp has it: no empty match behind another one.
+func (m *regexpMemo) eachRE2(s []byte, from int, f func(at []int) bool) {
 	for _, at := range m.from(from).FindAllSubmatchIndex(s[from:], -1) {
 		for k := range at {
 			if at[k] >= 0 {

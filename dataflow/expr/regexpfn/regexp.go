@@ -2,8 +2,7 @@ package regexpfn
 
 import "github.com/millrace/millrace/dataflow/expr/kernel"
 
-// regexpKernels is the functions of regular expressions. Those that tell more than whether there is a match are revised (see
-// plan.Revise).
+// regexpKernels is the functions of regular expressions.
 var regexpKernels = map[string]func(m *regexpMemo) kernel.Func{
 	"regexp_match_op(text, text)":            regexpTest(""),
 	"regexp_imatch_op(text, text)":           regexpTest("i"),
@@ -36,19 +35,14 @@ var regexpKernels = map[string]func(m *regexpMemo) kernel.Func{
 	"regexp_replace(text, text, text, bigint, bigint, text)":         regexpReplaceFrom,
 }
 
-var (
-	regexpImpls   = regexpFunctions(regexpMemo{former: true})
-	regexpRevised = regexpFunctions(regexpMemo{})
-)
-
-// regexpFunctions returns kernels that each begin with a copy of an empty memo.
-func regexpFunctions(empty regexpMemo) map[string]kernel.Impl {
+// regexpFunctions returns kernels that each have their own memo.
+func regexpFunctions() map[string]kernel.Impl {
 	m := make(map[string]kernel.Impl, len(regexpKernels))
 	for signature, k := range regexpKernels {
-		m[signature] = kernel.Impl{New: func() kernel.Func { return k(new(empty)) }}
+		m[signature] = kernel.Impl{New: func() kernel.Func { return k(&regexpMemo{}) }}
 	}
 	for _, signature := range []string{"regexp_match(text, text)", "regexp_match(text, text, text)"} {
-		group := func() kernel.Func { return regexpGroup(new(empty)) }
+		group := func() kernel.Func { return regexpGroup(&regexpMemo{}) }
 		m[signature] = kernel.WithFusion(m[signature], "array_get(text[], bigint)", kernel.Impl{New: group})
 	}
 	return m

@@ -27,6 +27,15 @@ func TestRequired(t *testing.T) {
 	}
 }
 
+// re2Memo compiles a pattern as if only RE2 had its syntax, so that package regexp is the oracle for its matches.
+func re2Memo(pattern string) *regexpMemo {
+	m := &regexpMemo{whole: "(?s)" + pattern}
+	m.re = regexp.MustCompile(m.whole)
+	m.find = newFinder(m.re, m.whole)
+	m.line = newLinear(&m.find, m.whole)
+	return m
+}
+
 // TestFinder compares first matches with those of the expression alone, in texts that are likely to have one.
 func TestFinder(t *testing.T) {
 	patterns := []string{
@@ -37,10 +46,7 @@ func TestFinder(t *testing.T) {
 	letters := []string{"a", "b", "&", "=", "é", "ab", "AB", "\n", "ab=", "\xff"}
 	later := 0
 	for _, p := range patterns {
-		m := regexpMemo{former: true}
-		if _, err := m.of([]byte(p), ""); err != nil {
-			t.Fatal(err)
-		}
+		m := re2Memo(p)
 		alone := regexp.MustCompile("(?s)" + p)
 		for range 3000 {
 			var s []byte
@@ -72,10 +78,7 @@ func TestLinear(t *testing.T) {
 		"ab(a*)([^a]*)": true, "(ab)|b=": false, "ab(a*)a": false, "ab([^&]+?)": false, "(?i)ab=(a)": false, "[^a]ab": false, "ab.": false, "[a-z]+ab": false, "ab([^é]*)": false, "(?m)^ab": false,
 		"ab(a?)(b?)a": false, "abé?b": false, "ab(a)?": false, "ab=*^": false,
 	} {
-		m := regexpMemo{former: true}
-		if _, err := m.of([]byte(p), ""); err != nil {
-			t.Fatal(err)
-		}
+		m := re2Memo(p)
 		if m.line != nil != linear {
 			t.Errorf("%s: linear is %v", p, m.line != nil)
 		}
@@ -115,16 +118,5 @@ func TestLinearGivesUp(t *testing.T) {
 	}
 	if at, err := m.first(append(text, 'y')); err != nil || !slices.Equal(at, []int{0, 100_001, 1, 100_000}) {
 		t.Errorf("%v, %v", at, err)
-	}
-}
-
-// A view of 0.4.0 has dropped the rows for which a pattern failed, so it must not retract them later.
-func TestEarlierPlansRejectExtendedPatterns(t *testing.T) {
-	for _, pattern := range []string{`(a)\1`, `a(?=b)`, `\m(a)`} {
-		for _, m := range []regexpMemo{{former: true}, {}, {corrected: true}} {
-			if _, err := m.of([]byte(pattern), ""); (err == nil) != m.corrected {
-				t.Errorf("%s, corrected %v: %v", pattern, m.corrected, err)
-			}
-		}
 	}
 }

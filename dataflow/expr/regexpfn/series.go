@@ -6,8 +6,8 @@ import (
 )
 
 func regexpSeries(f func(m *regexpMemo) kernel.SetFunc, element record.Type) kernel.SetImpl {
-	return kernel.SetImpl{Columns: []record.Type{element}, New: func(s *kernel.SetCall) kernel.SetFunc {
-		return f(&regexpMemo{former: !s.Latest, corrected: s.Corrected})
+	return kernel.SetImpl{Columns: []record.Type{element}, New: func(*kernel.SetCall) kernel.SetFunc {
+		return f(&regexpMemo{})
 	}}
 }
 

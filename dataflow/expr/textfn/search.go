@@ -68,7 +68,7 @@ func searchKernel(normalize normalizer) kernel.Func {
 			if t, h := kernel.BytesArg(c, 1, i), kernel.BytesArg(c, 2, i); !parsed || !bytes.Equal(t, text) || !bytes.Equal(h, how) {
 				if c.Args[1].Col.Type != record.TSQuery {
 					config = textsearch.Simple
-					query, invalid = config.Parse(textsearch.Syntax(h, c.Corrected), t)
+					query, invalid = config.Parse(string(h), t)
 				} else if config, invalid = textsearch.ParseConfig(h); invalid == nil {
 					query, invalid = textsearch.ParseQuery(t)
 				}

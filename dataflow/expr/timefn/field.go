@@ -124,9 +124,6 @@ func ofFiniteField(im kernel.Impl) kernel.Impl {
 				}
 				switch memo.of(kernel.BytesArg(c, 0, i)) {
 				case fieldNone, fieldYear, fieldDecade, fieldCentury, fieldMillennium, fieldIsoYear, fieldEpoch, fieldJulian:
-					if c.RejectsLaterValues {
-						c.Fail(i, kernel.ErrLaterValue)
-					}
 				default:
 					c.SetNull(i)
 				}

@@ -9,7 +9,6 @@ import (
 func Functions() kernel.Family {
 	return kernel.Family{
 		Scalar:    []map[string]kernel.Impl{timeImpls, fieldImpls, dateImpls, zoneImpls, overlapsImpls},
-		Revised:   []map[string]kernel.Impl{zoneRevised, overlapsRevised},
 		Localized: localImpls,
 		Sets: map[string]kernel.SetImpl{
 			"generate_series(timestamptz, timestamptz, interval)": kernel.StatelessSet(timeSeries, record.TimestampTZ),

@@ -80,12 +80,12 @@ func offsetZone(seconds int64, unknown func(string) error) (string, *time.Locati
 // regions are the zones that sessions have used, by the name that was asked for. There are some hundred of them.
 var regions sync.Map
 
-// region is formerZone, which has no abbreviations, with its answers remembered.
+// region is loadZone, which has no abbreviations, with its answers remembered.
 func region(name string) (*time.Location, error) {
 	if l, ok := regions.Load(name); ok {
 		return l.(*time.Location), nil
 	}
-	l, err := formerZone(name)
+	l, err := loadZone(name)
 	if err == nil && zoneFiles()[strings.ToLower(name)] != nil && strings.EqualFold(l.String(), name) {
 		regions.Store(l.String(), l)
 	}

@@ -12,9 +12,9 @@ var overlapsImpls = map[string]kernel.Impl{
 	"overlaps(timestamp, timestamp, timestamp, timestamp)":                             kernel.Stateless(overlaps),
 	"overlaps(timestamptz, timestamptz, timestamptz, timestamptz)":                     kernel.Stateless(overlaps),
 	"overlaps(time, time, time, time)":                                                 kernel.Stateless(overlaps),
-	"date_trunc(text, timestamptz, text)":                                              truncInZone(formerZone),
+	"date_trunc(text, timestamptz, text)":                                              truncInZone(),
 	"make_timestamptz(bigint, bigint, bigint, bigint, bigint, double precision)":       {New: func() kernel.Func { return makeTimestamp }},
-	"make_timestamptz(bigint, bigint, bigint, bigint, bigint, double precision, text)": makeInZone(formerZone),
+	"make_timestamptz(bigint, bigint, bigint, bigint, bigint, double precision, text)": makeInZone(),
 	"isfinite(date)":                kernel.Stateless(finite),
 	"isfinite(timestamp)":           kernel.Stateless(finite),
 	"isfinite(timestamptz)":         kernel.Stateless(finite),
@@ -27,12 +27,6 @@ var overlapsImpls = map[string]kernel.Impl{
 		v.Micros, err = fitMicros(v.Micros, digits)
 		return v, err
 	}),
-}
-
-// overlapsRevised is those of them that have a revision (see plan.Revise).
-var overlapsRevised = map[string]kernel.Impl{
-	"date_trunc(text, timestamptz, text)":                                              truncInZone(zoneOf),
-	"make_timestamptz(bigint, bigint, bigint, bigint, bigint, double precision, text)": makeInZone(isoZone),
 }
 
 func finite(c *kernel.Call) {
@@ -88,10 +82,10 @@ func overlaps(c *kernel.Call) {
 }
 
 // truncInZone is date_trunc as a zone's clocks show the time.
-func truncInZone(find zoneFinder) kernel.Impl {
+func truncInZone() kernel.Impl {
 	return kernel.Impl{New: func() kernel.Func {
 		var fields fieldMemo
-		zones := zoneMemo{find: find}
+		zones := zoneMemo{find: zoneOf}
 		return func(c *kernel.Call) {
 			for i := range c.N {
 				if c.Null(i) {
@@ -129,9 +123,9 @@ func truncLocal(l *record.Locale, f field, name string, t int64) (int64, error) 
 }
 
 // makeInZone is makeTimestamp with a zone as the last argument.
-func makeInZone(find zoneFinder) kernel.Impl {
+func makeInZone() kernel.Impl {
 	return kernel.Impl{New: func() kernel.Func {
-		zones := zoneMemo{find: find}
+		zones := zoneMemo{find: isoZone}
 		return func(c *kernel.Call) {
 			makeTimestamp(c)
 			for i := range c.N {

@@ -7,19 +7,15 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// zoneImpls is AT TIME ZONE with a zone's name, zoneRevised its revision (see plan.Revise).
-var zoneImpls, zoneRevised = zoneFunctions(formerZone), zoneFunctions(zoneOf)
-
-func zoneFunctions(find zoneFinder) map[string]kernel.Impl {
-	return map[string]kernel.Impl{
-		"timezone(text, timestamptz)": zoneCall(find, func(l *time.Location, t int64) int64 { return t + record.ZoneOffset(l, t) }),
-		"timezone(text, timestamp)":   zoneCall(find, record.ZoneInstant),
-	}
+// zoneImpls is AT TIME ZONE with a zone's name.
+var zoneImpls = map[string]kernel.Impl{
+	"timezone(text, timestamptz)": zoneCall(func(l *time.Location, t int64) int64 { return t + record.ZoneOffset(l, t) }),
+	"timezone(text, timestamp)":   zoneCall(record.ZoneInstant),
 }
 
-func zoneCall(find zoneFinder, f func(l *time.Location, t int64) int64) kernel.Impl {
+func zoneCall(f func(l *time.Location, t int64) int64) kernel.Impl {
 	return kernel.Impl{New: func() kernel.Func {
-		zones := zoneMemo{find: find}
+		zones := zoneMemo{find: zoneOf}
 		return func(c *kernel.Call) {
 			for i := range c.N {
 				if c.Null(i) {

@@ -14,7 +14,7 @@ var Zones = sync.OnceValue(func() []*time.Location {
 		if strings.HasSuffix(f.Name, "/") || f.Name == "Factory" { // which stands for a machine that nobody has set up
 			continue
 		}
-		if l, err := formerZone(f.Name); err == nil {
+		if l, err := loadZone(f.Name); err == nil {
 			out = append(out, l)
 		}
 	}

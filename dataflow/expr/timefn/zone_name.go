@@ -86,11 +86,11 @@ func zoneOf(name string) (*time.Location, error) {
 	if l := abbreviated(name); l != nil {
 		return l, nil
 	}
-	return formerZone(name)
+	return loadZone(name)
 }
 
-// formerZone is zoneOf without abbreviations.
-func formerZone(name string) (*time.Location, error) {
+// loadZone is zoneOf without abbreviations.
+func loadZone(name string) (*time.Location, error) {
 	unknown := fault.SQL(fault.Invalid, "22023", "time zone %q not recognized; write a name such as Europe/Zurich, or UTC", kernel.Abbreviate([]byte(name)))
 	f := zoneFiles()[string(bytes.ToLower([]byte(name)))]
 	if f == nil { // a region comes first, because one such as EST5EDT has its history
@@ -188,7 +188,7 @@ func abbreviated(name string) *time.Location {
 	if stands == "" {
 		return nil
 	}
-	find := formerZone
+	find := loadZone
 	if stands[0] == '+' || stands[0] == '-' {
 		find = isoZone
 	}

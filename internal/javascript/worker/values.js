@@ -11,7 +11,6 @@
   // The digits of the long numbers in the current call's JSON arguments, so that a result which passes one on is exact. An integer's key is its
   // text. Any other number's key is its member name and its nearest double. It is null if the arguments have no long numbers.
   let digits = null;
-  let noBigInt = false; // from the current call's signature
 
   function readJSON(value, name, type) {
     if (isObject(value)) {
@@ -23,14 +22,12 @@
     if (!isMarked(value) && typeof value !== 'number') return value;
     const number = toNumber(value), text = isMarked(value) ? value.slice(1) : String(value);
     // JSONB writes 6.02e23 as an integer, but it is a measurement and no ID.
-    const rounded = noBigInt || type?.kind === 'double precision' || /^-?\d{17}0{5,}$/.test(text) && Number.isFinite(number);
+    const rounded = type?.kind === 'double precision' || /^-?\d{17}0{5,}$/.test(text) && Number.isFinite(number);
     if (!Number.isSafeInteger(number) && !rounded && /^-?\d+$/.test(text)) {
       digits.set(text, text);
       return BigInt(text);
     }
     const key = name + ':' + number, plain = t => t.replace(/(\.\d*?)0+$/, '$1').replace(/\.$/, '');
-    // Without BigInt, a large integer is recognized by its nearest double under any name.
-    if (noBigInt && !Number.isSafeInteger(number) && /^-?\d+$/.test(text)) digits.set(number, digits.has(number) && digits.get(number) !== text ? null : text);
     const other = digits.get(key);
     digits.set(key, other === undefined || other !== null && plain(other) === plain(text) ? text : null);
     return number;
@@ -74,7 +71,6 @@
     if (typeof value !== 'number') return value;
     if (!Number.isFinite(value)) return String(value); // JSON has no notation for it, and SQL reads the string
     const text = digits?.get(name + ':' + value);
-    if (noBigInt && !text) return digits?.get(value) ? MARK + digits.get(value) : value;
     if (text === null) throw new RangeError(`a JavaScript number cannot distinguish the values of "${name}"; pass the argument as TEXT`);
     return text === undefined ? value : MARK + text;
   }
@@ -123,7 +119,6 @@
     const types = JSON.parse(signature);
     return text => {
       digits = text.includes('"\\u0000') ? new Map() : null;
-      noBigInt = types.noBigInt;
       const args = JSON.parse(text);
       for (let i = 0; i < args.length; i++) args[i] = readArgument(args[i], types.args[i]);
       return JSON.stringify({result: writeResult(userFunction(...args), types.result, types.result.array)}, replacer);

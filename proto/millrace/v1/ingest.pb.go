@@ -417,7 +417,7 @@ type Stream struct {
 	// By partition, for those that were added to a stream with a watermark: records are late as if the partition had already seen this event time.
 	InheritedEventTimes map[uint32]int64 `protobuf:"bytes,150,rep,name=inherited_event_times,json=inheritedEventTimes,proto3" json:"inherited_event_times,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	EventTimesTick      uint64           `protobuf:"varint,151,opt,name=event_times_tick,json=eventTimesTick,proto3" json:"event_times_tick,omitempty"` // inherited_event_times covers the extents whose after_tick is at most this
-	// The object was created before cluster version 17, and the HTTP ingest endpoints keep that time's rules for it.
+	// Unused. Only 0.5.0 sets it.
 	LenientIngest bool `protobuf:"varint,170,opt,name=lenient_ingest,json=lenientIngest,proto3" json:"lenient_ingest,omitempty"`
 	// Set only inside millrace test: a special record advances the watermark, and has no row.
 	WatermarkMarkers bool `protobuf:"varint,180,opt,name=watermark_markers,json=watermarkMarkers,proto3" json:"watermark_markers,omitempty"`

@@ -35,26 +35,17 @@ func openBehavior(t *testing.T, release string) *process.Node {
 	return n
 }
 
-// TestIngestRules checks that each object keeps the rules of the release that created it.
+// TestIngestRules checks that the objects of 0.2.0, which accepted more over HTTP, follow the current rules.
 func TestIngestRules(t *testing.T) {
-	for release, want := range map[string]struct{ weekly, extraField, times string }{
-		"bf9dab99": {"web", "were dropped: note", "[[2026-01-31 2026-01-31 10:00:00]]"},
-		"20086f11": {"web_2026_41", "400 Bad Request", "[[" + process.Null + " " + process.Null + "]]"},
-	} {
-		t.Run(release, func(t *testing.T) {
-			n := openBehavior(t, release)
-			n.Restart()
-			post(t, n, "/_bulk", weeklyIndex)
-			n.Await("SELECT count(*) FROM "+want.weekly, "[[2]]")
-			post(t, n, "/ingest/ex", `{"day":"2026-01-31T10:00:00Z","at":"2026-01-31T10:00:00+01:00"}`)
-			n.Await("SELECT day, at FROM ex", want.times)
-			n.SQL("CREATE TABLE fresh (id BIGINT PRIMARY KEY)")
-			for target, want := range map[string]string{"t": want.extraField, "csv": want.extraField, "fresh": "400 Bad Request"} {
-				if got := post(t, n, "/ingest/"+target, `{"id":1,"note":"x"}`); !strings.Contains(got, want) {
-					t.Errorf("%s: got %s, want %q", target, got, want)
-				}
-			}
-		})
+	n := openBehavior(t, "bf9dab99")
+	post(t, n, "/_bulk", weeklyIndex)
+	n.Await("SELECT (SELECT count(*) FROM web), count(*) FROM web_2026_41", "[[1 1]]")
+	post(t, n, "/ingest/ex", `{"day":"2026-01-31T10:00:00Z"}`)
+	n.Await("SELECT day IS NULL, extra ->> 'day' FROM ex", "[[t 2026-01-31T10:00:00Z]]")
+	for path, want := range map[string]string{"t": "400 Bad Request", "csv": "400 Bad Request", "t?unknown_fields=ignore": "200 OK"} {
+		if got := post(t, n, "/ingest/"+path, `{"id":1,"note":"x"}`); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %s, want %q", path, got, want)
+		}
 	}
 }
 
@@ -73,10 +64,9 @@ func TestCorrectionsOfExistingObjects(t *testing.T) {
 		}
 	}
 
-	// The view retracts the rounded ID and the NULL that it had computed.
+	// The view had a rounded ID, and NULL for the point with an altitude.
 	n.SQL("UPDATE docs SET id = 2")
-	n.Await("SELECT * FROM converted", `[[1234567890123456800 `+process.Null+` 2]]`)
-	n.SQL("ALTER MATERIALIZED VIEW converted REBUILD")
+	awaitUpgrade(t, n)
 	n.Await("SELECT * FROM converted", `[[1234567890123456789 1 2]]`)
 
 	n.SQL("ALTER STREAM feed SET (reading = 3)")

@@ -109,6 +109,7 @@ func checkContents(t *testing.T, release string, nodes ...*process.Node) {
 		process.Eventually(t, func() error { return compare(transcript(t, last, queries), release, name) })
 	}
 	expect("stored.txt")
+	awaitUpgrade(t, last)
 	if release != releases[0] {
 		checkKafka(t, first)
 	}

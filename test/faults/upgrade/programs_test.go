@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgtype"
@@ -31,6 +32,7 @@ var programs = map[string][]string{
 		`CREATE TABLE tags (id INT PRIMARY KEY, name TEXT, slug TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED)`,
 		`CREATE UNIQUE INDEX ON tags (regexp_replace(name, '\W', ''))`, "INSERT INTO tags VALUES (1, 'Zoë')",
 	}, documents...),
+	"14ea9513": programsOf05,
 }
 
 const slugs = ` MATERIALIZED VIEW slugs AS SELECT regexp_replace(name, '\W+', '_', 'g'), name @@ plainto_tsquery('1.2') AS found, count(*) FROM names GROUP BY 1, 2`
@@ -59,16 +61,10 @@ func TestProgramsOf03(t *testing.T) {
 	n := openPrograms(t, "20086f11")
 	n.Restart()
 	n.Await("SELECT * FROM priced", "[[5]]")
-	n.Await("SELECT kind(j), same(j) = j FROM docs", "[[number t]]")
-	execute(t, n, "CREATE OR REPLACE FUNCTION kind(d JSONB) RETURNS TEXT LANGUAGE javascript AS 'return typeof(d.ts)'",
-		"CREATE OR REPLACE MATERIALIZED VIEW base AS SELECT id, j, 1 AS one FROM docs", "ALTER MATERIALIZED VIEW base WAIT FOR REPLACEMENT")
-	n.Await("SELECT kind, kind(j) FROM kinds, docs", "[[number bigint]]")
-
-	execute(t, n, "ALTER TABLE docs ADD COLUMN added JSON")
-	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONBOID)
-	expectWireType(t, n, "SELECT added FROM docs", pgtype.JSONOID)
-	execute(t, n, "ALTER TABLE docs ALTER COLUMN j TYPE JSON")
+	awaitUpgrade(t, n)
+	n.Await("SELECT kind, kind(j), same(j) = j FROM kinds, docs", "[[bigint bigint t]]")
 	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONOID)
+	verifyViews(t, n)
 }
 
 func TestLargeWindowPartitionOf03(t *testing.T) {
@@ -85,15 +81,19 @@ func TestProgramsOf04(t *testing.T) {
 	n := openPrograms(t, "4eaa22e0")
 	n.Await("SELECT kind(j) FROM docs", "[[bigint]]")
 	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONOID)
-	// The view must retract the row that it computed by the earlier rules.
-	execute(t, n, "CREATE OR REPLACE"+slugs, "DELETE FROM names WHERE id = 1", `INSERT INTO names VALUES (3, 'Zoë') ON CONFLICT (name) WHERE name ~ '\W' DO NOTHING`)
-	n.Await("SELECT * FROM slugs", "[[Zo_ f 1]]")
-	execute(t, n, "ALTER MATERIALIZED VIEW slugs REBUILD")
-	n.Await("SELECT * FROM slugs", "[[Zoë f 1]]")
+	// These statements may run before the upgrade has reached the view.
+	execute(t, n, "CREATE OR REPLACE"+slugs, "DELETE FROM names WHERE id = 1", `INSERT INTO names VALUES (3, 'Müller') ON CONFLICT (name) WHERE name ~ '\W' DO NOTHING`)
+	awaitUpgrade(t, n)
+	expectReplaced(t, n, "slugs")
+	n.Await("SELECT * FROM slugs ORDER BY 1", "[[Müller f 1] [Zoë f 1]]")
+	verifyViews(t, n)
 
-	// So do existing generated columns and expression indexes, which a query must then not use.
-	execute(t, n, "INSERT INTO tags VALUES (2, 'Zoë'), (3, 'José') ON CONFLICT DO NOTHING",
-		`ALTER TABLE tags ADD COLUMN added TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED`)
-	n.Await("SELECT slug, added FROM tags ORDER BY id", "[[Zo_ Zoë] [Jos_ José]]")
-	n.Await(`SELECT id FROM tags WHERE regexp_replace(name, '\W', '') = 'Zoë'`, "[[1]]")
+	// The generated column and the index have been recomputed.
+	execute(t, n, "INSERT INTO tags VALUES (2, 'Zoë'), (3, 'José') ON CONFLICT DO NOTHING")
+	n.Await("SELECT slug FROM tags ORDER BY id", "[[Zoë] [José]]")
+	const byIndex = `SELECT id FROM tags WHERE regexp_replace(name, '\W', '') = 'Zoë'`
+	n.Await(byIndex, "[[1]]")
+	if plan := transcript(t, n, []string{"EXPLAIN " + byIndex}); !strings.Contains(plan, "index") {
+		t.Errorf("the query does not use the index: %s", plan)
+	}
 }

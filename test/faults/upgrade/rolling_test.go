@@ -43,6 +43,9 @@ func TestRollingUpgrade(t *testing.T) {
 		"CREATE MATERIALIZED VIEW total AS SELECT sum(balance) AS balance FROM accounts",
 		fmt.Sprintf("INSERT INTO accounts SELECT i, %d FROM generate_series(1, %d) i", balance, accounts),
 		"CREATE STREAM copied (id bigint, k text) WITH (connector = 'kafka', url = '"+nodes[0].Kafka+"', topic = 'appended')")
+	execute(t, nodes[0], "CREATE TABLE words (id int PRIMARY KEY, word text, level double precision)",
+		"CREATE MATERIALIZED VIEW short_levels AS SELECT level::real = 19.99 AS short, count(*) FROM words GROUP BY 1",
+		"INSERT INTO words SELECT i, 'Zoë', "+wide+" FROM generate_series(1, 30) i")
 	w := startWorkload(t, nodes)
 	replace := func(n *process.Node, program string) {
 		w.awaitProgress()
@@ -79,6 +82,9 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
+	awaitUpgrade(t, nodes[2])
+	expectReplaced(t, nodes[2], "short_levels")
+	nodes[2].Await("SELECT * FROM short_levels", "[[t 30]]")
 	execute(t, nodes[2], newFeatures...)
 	w.awaitProgress()
 	w.stopAndCheck()
@@ -116,6 +122,14 @@ func checkMixed(t *testing.T, upgraded, old *process.Node, prefix string) {
 	const query = " AS SELECT k, count(*) AS c, sum(id) AS ids FROM appended GROUP BY k"
 	execute(t, upgraded, "CREATE MATERIALIZED VIEW "+prefix+"_new"+query)
 	execute(t, old, "CREATE MATERIALIZED VIEW "+prefix+"_old"+query)
+
+	// The previous release chooses the meaning of a function by marks in the plans that it receives.
+	const words = `SELECT regexp_substr(word, '\w|\w+') AS word, count(*) FROM words GROUP BY 1`
+	execute(t, upgraded, "CREATE MATERIALIZED VIEW "+prefix+"_words AS "+words, "UPDATE words SET level = "+wide+" + 1", "UPDATE words SET level = "+wide)
+	for _, n := range []*process.Node{upgraded, old} {
+		n.Await(words, "[[Zoë 30]]")
+		n.Await("SELECT * FROM "+prefix+"_words", "[[Zoë 30]]")
+	}
 }
 
 // TestPreviousFeaturesInMixedCluster runs the previous release's scripts through an upgraded node. Results must be as if no node were upgraded.

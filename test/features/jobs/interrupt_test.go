@@ -72,6 +72,7 @@ var testedApart = map[internalv1.Job_Kind]string{
 	internalv1.Job_KIND_UNSPECIFIED:   "no job has it",
 	internalv1.Job_KIND_REPAIR_TABLE:  "TestTablesOfEarlierRelease",
 	internalv1.Job_KIND_INSPECT_TABLE: "TestTablesOfEarlierRelease",
+	internalv1.Job_KIND_UPGRADE:       "TestInterruptedUpgrade in faults/upgrade",
 	internalv1.Job_KIND_APPLY_PROJECT: "TestInterruptProject",
 	internalv1.Job_KIND_RESTART_VIEW:  "TestInterruptViewRestart",
 	internalv1.Job_KIND_RESYNC_TABLE:  "TestInterruptResyncs",
