@@ -122,10 +122,13 @@ func (c *cluster) addStream(s *millracev1.Stream) {
 
 func (c *cluster) startNode(i int, addr string) *node {
 	var lis net.Listener
-	poll.Often.Require(c.t, func() (err error) { // a port just closed may take a moment to be free
+	err := poll.Often.Run(func() (err error) { // a port just closed may take a moment to be free
 		lis, err = net.Listen("tcp", addr)
 		return err
 	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	n := &node{c: c, i: i, addr: lis.Addr().String(), done: make(chan struct{}), stopping: make(chan struct{})}
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(16<<20), grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {

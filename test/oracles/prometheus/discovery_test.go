@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -49,7 +48,7 @@ scrape_configs:
 		}
 	}
 	instance.Store("a")
-	pid, kill := launch(t, process.Binary(t), args...)
+	agent := launch(t, process.Binary(t), args...)
 	const all = "sum by (instance) (m)"
 	a.await(t, all, `{instance="a"} 1; {instance="s1"} 1`)
 	instance.Store("b")
@@ -61,18 +60,13 @@ scrape_configs:
 	process.Eventually(t, func() error { return matches("failed", fmt.Sprint(failures.Load() > 1), "true") })
 	a.awaitList(t, "jobs", "health targets lastError", "down 2 http_sd_configs: "+server.Listener.Addr().String()+": status 502 Bad Gateway")
 	configure("s2")
-	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	must(t, agent.Cmd.Process.Signal(syscall.SIGHUP))
 	a.await(t, `count(m{instance="s2"})`, "1")
 	set("m 2\n")
 	a.await(t, all, `{instance="b"} 2; {instance="s2"} 2`)
 
 	// After a restart, slow discovery neither delays the static target nor ends the series of the other.
-	must(t, syscall.Kill(pid, syscall.SIGTERM))
-	agent, err := os.FindProcess(pid)
-	must(t, err)
-	_, err = agent.Wait()
-	must(t, err)
-	kill()
+	agent.Stop(syscall.SIGTERM)
 	instance.Store("hang")
 	set("m 3\n")
 	launch(t, process.Binary(t), args...)

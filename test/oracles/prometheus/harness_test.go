@@ -227,10 +227,9 @@ func run(program string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// launch starts a program, which runs until stop is called or the test ends.
-func launch(t testing.TB, program string, args ...string) (pid int, stop func()) {
-	p := process.Background(t, exec.Command(program, args...))
-	return p.Cmd.Process.Pid, p.Kill
+// launch starts a program, which runs until the test ends.
+func launch(t testing.TB, program string, args ...string) *process.Program {
+	return process.Background(t, exec.Command(program, args...))
 }
 
 // startPrometheus runs a real Prometheus that also accepts remote writes and OTLP.
@@ -241,8 +240,8 @@ func startPrometheus(t testing.TB, config string, args ...string) (a api, pid in
 // startRelease runs the Prometheus that a script of package systems installs. It accepts remote writes.
 func startRelease(t testing.TB, system, config string, args ...string) (a api, pid int, data string) {
 	dir, address := t.TempDir(), freeAddress(t)
-	pid, _ = launch(t, systems.Install(t, system)["PROMETHEUS"], append(args, "--config.file", writeFile(t, dir, "prometheus.yml", config),
-		"--storage.tsdb.path", dir, "--web.listen-address", address, "--web.enable-remote-write-receiver")...)
+	pid = launch(t, systems.Install(t, system)["PROMETHEUS"], append(args, "--config.file", writeFile(t, dir, "prometheus.yml", config),
+		"--storage.tsdb.path", dir, "--web.listen-address", address, "--web.enable-remote-write-receiver")...).Cmd.Process.Pid
 	api(address).await(t, "vector(1)", "1")
 	return api(address), pid, dir
 }

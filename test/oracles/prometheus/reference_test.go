@@ -54,7 +54,7 @@ func TestSystemSameResultsAsPrometheus(t *testing.T) {
 	for name := range strings.FieldsSeq("cpu diskstats filefd filesystem loadavg meminfo netdev netstat sockstat stat time uname vmstat") {
 		flags = append(flags, "--collector."+name)
 	}
-	_, stopExporter := launch(t, programs["NODE_EXPORTER"], flags...)
+	program := launch(t, programs["NODE_EXPORTER"], flags...)
 	reference, _, _ := startPrometheus(t, fmt.Sprintf(`
 global: {scrape_interval: 1s, scrape_native_histograms: true, always_scrape_classic_histograms: true}
 scrape_configs:
@@ -73,7 +73,7 @@ remote_write:
 	nodes[0].Kill()
 	scrapes(10)
 	nodes[0].Restart()
-	stopExporter()
+	program.Kill()
 	reference.await(t, "min(up)", "0")
 	launch(t, programs["NODE_EXPORTER"], flags...)
 	scrapes(18)

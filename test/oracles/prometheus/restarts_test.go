@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -162,18 +161,13 @@ func TestAgentReloads(t *testing.T) {
 	if got := run(process.Binary(t), append(args, "check")...); !strings.Contains(got, "--evaluation-interval 15s") || !strings.Contains(got, "--external-label monitor=m") {
 		t.Error(got)
 	}
-	pid, kill := launch(t, process.Binary(t), args...)
+	agent := launch(t, process.Binary(t), args...)
 	a.await(t, "sum by (v) (good + up)", `{v="a"} 2`)
 	configure("v: b")
-	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	must(t, agent.Cmd.Process.Signal(syscall.SIGHUP))
 	a.await(t, "sum by (v) (good + up)", `{v="b"} 2`)
 
-	must(t, syscall.Kill(pid, syscall.SIGTERM))
-	agent, err := os.FindProcess(pid)
-	must(t, err)
-	_, err = agent.Wait()
-	must(t, err)
-	kill()
+	agent.Stop(syscall.SIGTERM)
 	configure("v: c, __convert_classic_histograms_to_nhcb__: 'true', __unix_socket__: " + socket)
 	launch(t, process.Binary(t), args...)
 	a.await(t, "sum by (v) (good or histogram_sum(wait))", `{v="c"} 3`)

@@ -138,11 +138,11 @@ scrape_configs:
 		!strings.Contains(got, "job second: 1 targets") || !strings.HasSuffix(got, "1 problems") {
 		t.Error(got)
 	}
-	pid, _ := launch(t, process.Binary(t), args...)
+	agent := launch(t, process.Binary(t), args...)
 	a.await(t, "sum by (job) (m)", `{job="second"} 1`)
 
 	configure("", "relabel_configs: [{regex: '('}],")
-	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	must(t, agent.Cmd.Process.Signal(syscall.SIGHUP))
 	a.await(t, "sum by (job) (m)", `{job="first"} 1; {job="second"} 1`)
 	set("m 2\n")
 	a.await(t, "sum by (job) (m)", `{job="first"} 2; {job="second"} 2`)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -69,7 +68,7 @@ scrape_configs:
 	}
 	path := configure("- {job_name: files, file_sd_configs: [{files: [a.json]}]}\n- {job_name: cloud, ec2_sd_configs: []}")
 	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--scrape", path}
-	pid, kill := launch(t, process.Binary(t), args...)
+	agent := launch(t, process.Binary(t), args...)
 	a.awaitList(t, "activeTargets", "agent scrapePool labels scrapeUrl scrapeInterval scrapeTimeout health lastError",
 		"h web map[instance:i job:renamed] http://"+address+"/metrics 200ms 200ms up")
 	const jobs = "scrapePool health targets droppedTargets"
@@ -99,19 +98,14 @@ scrape_configs:
 	a.awaitList(t, "jobs", jobs, "files up 1 0", "scrapePool", "files")
 
 	configure("[")
-	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	must(t, agent.Cmd.Process.Signal(syscall.SIGHUP))
 	a.awaitList(t, "jobs", "scrapePool lastError", "cannot reload the configuration, so the previous one stays in effect...")
 	configure("- {job_name: files, scrape_timeout: 1h}")
-	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	must(t, agent.Cmd.Process.Signal(syscall.SIGHUP))
 	a.awaitList(t, "jobs", jobs, "files down 1 0; web up 1 1")
 	a.awaitList(t, "jobs", "lastError", "the job continues with its previous settings...", "scrapePool", "files")
 
-	must(t, syscall.Kill(pid, syscall.SIGTERM))
-	agent, err := os.FindProcess(pid)
-	must(t, err)
-	_, err = agent.Wait()
-	must(t, err)
-	kill()
+	agent.Stop(syscall.SIGTERM)
 	configure("")
 	launch(t, process.Binary(t), args...)
 	a.awaitList(t, "jobs", jobs, "web up 1 1")
@@ -124,12 +118,12 @@ func TestTargetsAreOptional(t *testing.T) {
 	n, dir := process.Start(t), t.TempDir()
 	address, _ := exporter(t, "m 1\n")
 	config := fmt.Sprintf("global: {scrape_interval: 200ms}\nscrape_configs:\n- {job_name: web, static_configs: [{targets: [%q]}]}\n", address)
-	pid, _ := launch(t, process.Binary(t), "agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--report-targets=false", "--scrape", writeFile(t, dir, "prometheus.yml", config))
+	agent := launch(t, process.Binary(t), "agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--report-targets=false", "--scrape", writeFile(t, dir, "prometheus.yml", config))
 	api(n.HTTP).await(t, "count(count_over_time(up[1m]) > 10)", "1")
 	awaitRows(t, n, "SELECT count(DISTINCT name), count(*) FILTER (WHERE name LIKE 'millrace%') FROM metrics", "7|0")
 
 	writeFile(t, dir, "prometheus.yml", config+"- {job_name: cloud, ec2_sd_configs: []}")
-	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	must(t, agent.Cmd.Process.Signal(syscall.SIGHUP))
 	awaitTargets(t, n, "SHOW TARGETS", "job cloud h down")
 	n.SQL("ALTER STREAM metrics RENAME TO samples")
 	awaitTargets(t, n, "SHOW TARGETS FROM samples", "job cloud h down")
