@@ -2,6 +2,7 @@ package views
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -384,8 +385,8 @@ func (m *model) eachWindowed(k ids.Tick, fn func(e *event, end int64)) (late int
 	return late
 }
 
-// rawWatermark is the watermark at k by its definition, without the memory that it never goes back.
-func (m *model) rawWatermark(k ids.Tick) (int64, bool) {
+// rawWatermark is the watermark at k by its definition, without the memory that it never goes back. The idle times have started again at resumed.
+func (m *model) rawWatermark(k, resumed ids.Tick) (mark int64, ok, allIdle bool) {
 	least, greatest, active, known, any := int64(0), int64(0), 0, 0, false
 	for p := range m.events {
 		if k <= m.added[p] {
@@ -405,7 +406,7 @@ func (m *model) rawWatermark(k ids.Tick) (int64, bool) {
 		if has && (!any || highest > greatest) {
 			greatest, any = highest, true
 		}
-		if k >= last+testIdle {
+		if k >= max(last, resumed)+testIdle {
 			continue
 		}
 		active++
@@ -417,18 +418,19 @@ func (m *model) rawWatermark(k ids.Tick) (int64, bool) {
 		}
 	}
 	if active == 0 {
-		return greatest - testDelay, any
+		return greatest - testDelay, any, true
 	}
-	return least - testDelay, known == active
+	return least - testDelay, known == active, false
 }
 
 const streamCreated = ids.Tick(1_000_000)
 
 func (m *model) watermark(k ids.Tick) (int64, bool) {
 	at := map[ids.Tick]bool{m.created: true, k: true, streamCreated + testIdle: true}
+	hasRecords := map[ids.Tick]bool{}
 	for p := range m.events {
 		for i := range m.events[p] {
-			at[m.events[p][i].tick] = true
+			at[m.events[p][i].tick], hasRecords[m.events[p][i].tick] = true, true
 			at[m.events[p][i].tick+testIdle] = true
 		}
 	}
@@ -437,12 +439,17 @@ func (m *model) watermark(k ids.Tick) (int64, bool) {
 			at[after+testIdle] = true
 		}
 	}
-	best, ok := int64(0), false
-	for t := range at {
+	best, ok, resumed := int64(0), false, ids.Tick(0)
+	for _, t := range slices.Sorted(maps.Keys(at)) {
 		if t < m.created || t > k {
 			continue
 		}
-		if w, has := m.rawWatermark(t); has && (!ok || w > best) {
+		if hasRecords[t] && t > m.created {
+			if _, _, paused := m.rawWatermark(t-1, resumed); paused {
+				resumed = t
+			}
+		}
+		if w, has, _ := m.rawWatermark(t, resumed); has && (!ok || w > best) {
 			best, ok = w, true
 		}
 	}

@@ -323,6 +323,20 @@ func TestRandomWidths(t *testing.T) {
 	}
 }
 
+// After a pause, the first record must not close the windows of the partitions that are still silent. That also holds in a copy that is made then.
+func TestWiderCopyKeepsRestartedIdleTime(t *testing.T) {
+	t.Parallel()
+	r := newWidthRun(t, 1)
+	r.grow(mostPartitions)
+	r.tick()
+	v, c := r.add(windows(true), 2), r.c
+	r.checkNow(v)
+	resumed := c.tick + 2*testIdle
+	c.append(0, resumed, []event{{k: "first", ts: int64(resumed)}, {k: "ahead", ts: int64(resumed) + 10*testWindow}})
+	c.closeTick(resumed, r.rng.Perm(len(c.state.Partitions)))
+	r.widenView(v, 4)
+}
+
 // TestWidthMistakes plants a mistake in what the runtime is given, and expects the comparison with the model to find it.
 func TestWidthMistakes(t *testing.T) {
 	differs := func(r *widthRun, v *runView) bool {

@@ -25,7 +25,7 @@ type ViewTotals struct {
 	Stages                        []*internalv1.StageStats // by number
 	Indexes                       map[uint64]*internalv1.IndexStats
 	DurableTick                   uint64           // see internalv1.ViewStats
-	Watermarks                    map[uint64]int64 // by stream; only in the details of one view
+	Watermarks                    map[uint64]int64 // see progress.Group.Watermarks; only in the details of one view
 	ExpiredTime                   *int64           // see internalv1.ViewStats
 }
 

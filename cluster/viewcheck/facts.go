@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // facts is what the catalog and the nodes report about a view and its inputs at one moment.
@@ -63,7 +64,8 @@ func (ch *Checker) gather(ctx context.Context, view uint64, margin time.Duration
 		}
 		details := totalsOf(ch.Stats.ViewTotals(ctx, o.ID), o.ID)
 		if id == view {
-			f.watermarks = details.Watermarks
+			f.watermarks = maps.Clone(details.Watermarks)
+			maps.DeleteFunc(f.watermarks, func(id uint64, _ int64) bool { return progress.IsResumedID(id) })
 		}
 		switch {
 		case !closes:

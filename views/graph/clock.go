@@ -41,6 +41,8 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 		return nil
 	}
 	c := &progress.ClockPlan{Places: make([]progress.ClockPlace, len(in))}
+	// A wider copy must close each window at the same tick as the view that it replaces, because readers switch between the two at any tick.
+	narrower := t.View.Def.Widening.GetWatermarks()
 	// The lanes of a topic have one watermark: one without records must not hold back the others, as another stream would. A plan may read them
 	// several times.
 	type reading struct {
@@ -59,7 +61,8 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 			streams[r] = at
 			c.Streams = append(c.Streams, progress.StreamTime{ID: r.stream, Delay: formats.OriginalDelay(def), Periods: periodsOf(def), Born: m.stream.born, Awaited: m.versions})
 			w := &c.Streams[at].Initial
-			w.Value, w.Set = t.View.Def.Widening.GetWatermarks()[r.stream]
+			w.Value, w.Set = narrower[r.stream]
+			w.Resumed = ids.Tick(narrower[progress.ResumedID(r.stream)])
 		}
 		s := &c.Streams[at]
 		first[i] = progress.ClockPlace{Stream: at, Source: len(s.Absent)}
@@ -69,7 +72,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 			s.Absent, s.AddedAfter = append(s.Absent, !present), append(s.AddedAfter, layout.AddedAfter(p, lane))
 		}
 	}
-	c.Initial.Value, c.Initial.Set = t.View.Def.Widening.GetWatermarks()[c.WatermarkID(len(c.Streams))]
+	c.Initial.Value, c.Initial.Set = narrower[c.WatermarkID(len(c.Streams))]
 	for i, f := range in {
 		c.Places[i] = progress.ClockPlace{Stream: -1}
 		for s, m := range t.marks {

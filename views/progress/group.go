@@ -278,11 +278,12 @@ func (g *Group[R]) Close(source int, closed, last ids.Tick) {
 // Limit keeps the frontier from passing a tick, above which the group may have sources that it does not know of.
 func (g *Group[R]) Limit(tick ids.Tick) { g.front.Limit = tick }
 
-// Watermarks returns the watermarks at the frontier, by ClockPlan.WatermarkID.
+// Watermarks returns the watermarks at the frontier, by ClockPlan.WatermarkID, and the ticks at which streams have resumed, by ResumedID.
 func (g *Group[R]) Watermarks() iter.Seq2[uint64, int64] {
 	return func(yield func(uint64, int64) bool) {
 		for i, w := range g.base.Watermarks {
-			if w.Set && !yield(g.shape.Clock.WatermarkID(i), w.Value) {
+			id := g.shape.Clock.WatermarkID(i)
+			if w.Set && !yield(id, w.Value) || w.Resumed != 0 && !yield(ResumedID(id), int64(w.Resumed)) {
 				return
 			}
 		}

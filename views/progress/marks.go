@@ -170,6 +170,12 @@ func (p *ClockPlan) WatermarkID(i int) uint64 {
 	return h.Sum64() | 1<<63
 }
 
+// ResumedID is the key under which a map by WatermarkID has a stream's WatermarkValue.Resumed. Its two highest bits are 01, as in no WatermarkID.
+func ResumedID(stream uint64) uint64 { return stream | 1<<62 }
+
+// IsResumedID reports whether such a key has a tick instead of a watermark.
+func IsResumedID(id uint64) bool { return id>>62 == 1 }
+
 func NewClock(p *ClockPlan) *Clock {
 	c := &Clock{plan: p, Current: operator.Marks{Watermark: p.Initial.orNone(), Horizon: operator.NoWatermark}}
 	for i := range p.Streams {
