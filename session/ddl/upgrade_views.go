@@ -116,7 +116,7 @@ func (ex *Executor) checkNotStalled(ctx context.Context, c *catalogcache.Snapsho
 	return nil
 }
 
-// replaceOutdated rebuilds a view if that loses nothing, and otherwise continues it with a new plan of its text. It returns the replacement's ID.
+// replaceOutdated replaces a view by a new plan of its text, in the first way that loses nothing. It returns the replacement's ID.
 func (ex *Executor) replaceOutdated(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, cause outdated) (uint64, error) {
 	create, s, err := ex.planRebuild(ctx, c, view, recomputeAll)
 	if err != nil {
@@ -125,16 +125,23 @@ func (ex *Executor) replaceOutdated(ctx context.Context, c *catalogcache.Snapsho
 	if s.Missing > 0 { // the losses are only suspected, and continuing would rule out a later rebuild
 		return 0, fault.New(fault.Unavailable, "some partitions do not respond")
 	}
-	if s.automatic = true; s.firstLoss() != nil && !cause.breaksRetractions {
-		// The comparison of the plans refuses to continue an operator whose input may retract a row that was computed by other rules.
-		continued := newSuccession(continueQuery, s.Census)
-		continued.automatic = true
-		if same, err := ex.rebuildCommand(c, view, sameChoices(view)); err == nil {
-			if _, err := ex.planGroup(ctx, same, continued); jobs.Transient(err) {
-				return 0, err
-			} else if err == nil && continued.firstLoss() == nil {
-				create, s = same, continued
-			}
+	s.automatic = true
+	// A replacement corrects the earlier results from the stored groups and join inputs, whereas a continuation leaves them as they are. Neither
+	// keeps an operator whose input may retract a row that was computed by other rules, provided that the plans show the change.
+	for _, kind := range []changeKind{replaceQuery, continueQuery} {
+		if s.firstLoss() == nil || cause.breaksRetractions {
+			break
+		}
+		same, err := ex.rebuildCommand(c, view, sameChoices(view))
+		other := newSuccession(kind, s.Census)
+		if other.automatic = true; err == nil {
+			_, err = ex.planGroup(ctx, same, other)
+		}
+		if jobs.Transient(err) {
+			return 0, err
+		}
+		if err == nil && other.firstLoss() == nil {
+			create, s = same, other
 		}
 	}
 	res, err := ex.proposeReplacement(ctx, createViewCommand(create), s)

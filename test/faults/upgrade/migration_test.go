@@ -24,8 +24,12 @@ var programsOf05 = []string{
 	"CREATE MATERIALIZED VIEW continued AS SELECT level::real = 19.99 AS short, count(*) FROM pulses GROUP BY 1",
 	"CREATE MATERIALIZED VIEW continued_above AS SELECT sum(count) AS n, max(count::real) FROM continued",
 	"CREATE ALERT seen WITH (notify = '') AS SELECT id, count(*) FROM pulses WHERE level::real > 1 GROUP BY id HAVING count(*) < 3",
-	"CREATE MATERIALIZED VIEW reported AS SELECT s.id, short FROM (SELECT id, level::real = 19.99 AS short FROM gauges) s JOIN pulses p USING (id)",
+	"CREATE MATERIALIZED VIEW restored AS SELECT s.id, short FROM (SELECT id, level::real = 19.99 AS short FROM gauges) s JOIN pulses p USING (id)",
+	"CREATE MATERIALIZED VIEW regrouped AS SELECT least(g.level, p.level)::real = 19.99 AS short, count(*) FROM gauges g JOIN pulses p USING (id) GROUP BY 1",
+	`CREATE MATERIALIZED VIEW reported AS SELECT s.id, short FROM (SELECT id, level::real = 19.99 AS short FROM gauges) s
+		JOIN pulses p ON p.id = s.id AND p.level::real > 1`,
 	"CREATE MATERIALIZED VIEW resting AS SELECT level::real = 19.99 AS short FROM gauges",
+	"CREATE VIEW history AS WITH c AS CHANGELOG FROM rebuilt SELECT * FROM c",
 	"CREATE MATERIALIZED VIEW zoned AS SELECT id, (to_timestamp(id - 1) AT TIME ZONE 'CET-1CEST')::text AS local FROM gauges",
 
 	"CREATE STREAM orders (id INT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 second') WITH (partitions = 1)",
@@ -45,7 +49,7 @@ var programsOf05 = []string{
 	"INSERT INTO orders VALUES (1, '2026-01-01 10:00:30+00')", "SELECT * FROM minutes", "INSERT INTO periods VALUES (1, '2026-01-01 10:00+00', '2026-01-01 10:01+00')",
 	"INSERT INTO orders VALUES (2, '2026-01-01 10:20+00')", "INSERT INTO payments VALUES (9, '2026-01-01 10:20+00')", "SELECT * FROM paid",
 	"INSERT INTO payments VALUES (1, '2026-01-01 10:30+00')", "INSERT INTO orders VALUES (3, '2026-01-01 15:00+00')", "INSERT INTO payments VALUES (9, '2026-01-01 15:00+00')",
-	"SELECT * FROM untouched, above, continued_above, reported, resting, zoned, looked_up, paid, seen",
+	"SELECT * FROM untouched, above, continued_above, restored, regrouped, reported, resting, zoned, looked_up, paid, seen",
 	"TRUNCATE pulses", "ALTER MATERIALIZED VIEW resting PAUSE",
 }
 
@@ -149,11 +153,17 @@ func TestMigratedViews(t *testing.T) {
 func TestOutcomesOfUpgrade(t *testing.T) {
 	n := openPrograms(t, "14ea9513")
 	advice := awaitUnmigrated(t, n, "checked", "colliding", "reported", "resting")
-	expectReplaced(t, n, "continued looked_up paid rebuilt seen zoned")
+	expectReplaced(t, n, "continued looked_up paid rebuilt regrouped restored seen zoned")
 	n.Await("SELECT * FROM rebuilt, above ORDER BY id", "[[1 t 2] [2 t 2] [3 f 2]]")
 	n.Await("SELECT local FROM zoned WHERE id = 1", "[[1970-01-01 01:00:00]]")
 	n.Await("SELECT l.count, p.count FROM looked_up l, paid p", "[[1 1]]")
 	n.Await("SELECT short FROM derived", "[[t]]")
+
+	// A reader that began before the upgrade receives the corrections.
+	n.Await("SELECT id, short FROM history GROUP BY 1, 2 HAVING sum(CASE WHEN changelog_op IN (1, 3) THEN 1 ELSE -1 END) <> 0 ORDER BY 1", "[[1 t] [2 t] [3 f]]")
+
+	// These correct the results of the removed records, which their joins have stored.
+	n.Await("SELECT * FROM restored, regrouped ORDER BY id", "[[1 t t 2] [2 t t 2]]")
 
 	// These keep the results of the removed records.
 	n.SQL("INSERT INTO pulses VALUES (3, %s)", wide)
@@ -168,6 +178,8 @@ func TestOutcomesOfUpgrade(t *testing.T) {
 	n.SQL("DELETE FROM gauges WHERE id = 1")
 	n.Await("SELECT * FROM reported WHERE id > 1 ORDER BY id", "[[2 f] [3 f]]")
 	n.SQL("SELECT * FROM reported")
+	n.Await("SELECT * FROM restored ORDER BY id", "[[2 t] [3 f]]")
+	n.Await("SELECT * FROM regrouped ORDER BY short", "[[f 1] [t 1]]")
 
 	n.SQL("%s", regexp.MustCompile(`ALTER .*true\)`).FindString(advice["reported"]))
 	execute(t, n, "ALTER MATERIALIZED VIEW resting RESUME", "DELETE FROM colliding WHERE id = 2", "DELETE FROM checked")
@@ -191,7 +203,7 @@ func TestInterruptedUpgrade(t *testing.T) {
 	n.Kill()
 	n.Restart()
 	advice := awaitUnmigrated(t, n, "checked", "colliding", "reported", "resting")
-	expectReplaced(t, n, "continued looked_up paid rebuilt seen zoned")
+	expectReplaced(t, n, "continued looked_up paid rebuilt regrouped restored seen zoned")
 	n.SQL("%s", regexp.MustCompile(`CANCEL JOB \d+`).FindString(advice["checked"]))
 	awaitUnmigrated(t, n)
 	n.Await("SELECT * FROM reported ORDER BY id", "[[1 f] [2 f]]")
