@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
 
@@ -11,10 +12,12 @@ func setAuthorization(s *Session, name string) (string, error) {
 	return name, s.auth.SetAuthorization(name)
 }
 
-// setRowSecurity accepts any value, as earlier releases did.
 func setRowSecurity(s *Session, value string) (string, error) {
 	on, err := record.ParseText(record.Boolean, value)
-	s.names.AllRows = err == nil && on.Int == 0
+	if err != nil {
+		return "", fault.SQL(fault.Invalid, "22023", "parameter \"row_security\" requires a Boolean value")
+	}
+	s.names.AllRows = on.Int == 0
 	return value, nil
 }
 

@@ -187,9 +187,6 @@ type jsonProblem struct {
 // newJSONAnswer returns the response to a request with a number of records, and its status. That is 200 only if all records were stored.
 func newJSONAnswer(records int, out outcome) (jsonAnswer, int) {
 	a, status := jsonAnswer{Records: records, Tick: out.Tick, Repeated: out.Repeated}, http.StatusOK
-	if out.Ignored != "" {
-		a.Notes = []string{"Idempotency-Key was ignored: " + out.Ignored}
-	}
 	for _, r := range out.rejected {
 		count, list := &a.UnreadRecords, &a.Unread
 		if !r.DeadLetter {

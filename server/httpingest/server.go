@@ -34,8 +34,7 @@ type Backend interface {
 // Appended is the result of Backend.AppendOnce.
 type Appended struct {
 	Tick     uint64
-	Repeated bool   // an earlier call has stored the records
-	Ignored  string // why the key had no effect
+	Repeated bool // an earlier call has stored the records
 }
 
 // Config is the settings of all inlets.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/ingest"
-	"github.com/millrace/millrace/internal/internaltable"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/server/httpingest"
@@ -86,21 +85,13 @@ func (b *ingestBackend) Append(ctx context.Context, stream string, records []*mi
 	return b.appendWith(ctx, stream, all, func(ctx context.Context, s *session.Session) error { return s.AppendRecords(ctx, stream, records) })
 }
 
-// AppendOnce implements httpingest.Backend. Where keys cannot be stored it appends anyway, because earlier releases accepted such requests.
+// AppendOnce implements httpingest.Backend.
 func (b *ingestBackend) AppendOnce(ctx context.Context, stream string, records []*millracev1.Record, key string) (out httpingest.Appended, err error) {
-	c := b.Applied.Snapshot()
-	switch keys := c.ByName[internaltable.IngestKeys]; {
-	case keys != nil && !c.Internal(keys):
-		out.Ignored = "the cluster needs the name " + keys.Name + " for an internal table; rename that relation"
-	default:
-		_, err = b.appendWith(ctx, stream, nil, func(ctx context.Context, _ *session.Session) error {
-			tick, repeated, err := b.Dedup.AppendOnce(ctx, stream, records, key)
-			out.Tick, out.Repeated = uint64(tick), repeated
-			return err
-		})
-		return out, err
-	}
-	out.Tick, err = b.Append(ctx, stream, records)
+	_, err = b.appendWith(ctx, stream, nil, func(ctx context.Context, _ *session.Session) error {
+		tick, repeated, err := b.Dedup.AppendOnce(ctx, stream, records, key)
+		out.Tick, out.Repeated = uint64(tick), repeated
+		return err
+	})
 	return out, err
 }
 

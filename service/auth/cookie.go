@@ -6,7 +6,6 @@ import (
 	"crypto/subtle"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -23,7 +22,7 @@ const (
 	cookieLife = 12 * time.Hour
 	// A value of more than cookieBytes continues in up to maxCookies numbered cookies. All its parts but the last end with continued.
 	cookieBytes, maxCookies, continued = 3800, 8, "~"
-	// sessionPrefix begins a cookie with an access.Session. Others have a token, or the form role.expiry.signature of cluster version 17.
+	// sessionPrefix begins a cookie with an access.Session. Others have a token.
 	sessionPrefix = "s."
 )
 
@@ -43,7 +42,7 @@ func (g *Gate) Login(w http.ResponseWriter, r *http.Request, name, password stri
 	if who.Role != 0 {
 		return g.beginSession(w, r, who, end)
 	}
-	g.setCookie(w, r, CookieName, cmp.Or(s.token, fmt.Sprintf("%d.%d.%s", who.Role, end.Unix(), signOlder(p, who.Role, end.Unix()))), cookieLife)
+	g.setCookie(w, r, CookieName, s.token, cookieLife)
 	return nil
 }
 
@@ -84,28 +83,18 @@ func (g *Gate) Logout(w http.ResponseWriter, r *http.Request) error {
 // byCookie authenticates a browser by its cookie.
 func (g *Gate) byCookie(ctx context.Context, s Credentials) (access.Identity, error) {
 	p := g.Applied.Policy()
-	var session access.Session
-	sealed, valid := strings.CutPrefix(s.cookie, sessionPrefix)
 	switch {
 	case access.IsToken(s.cookie):
 		return g.Logins.Token(ctx, s.From, s.cookie)
 	case p.Open():
 		return g.Logins.Open(s.From, "")
-	case valid:
-		valid = unseal(p, sealed, &session, func() string { return sessionPurpose(p, &session) })
-	default:
-		var end int64
-		_, err := fmt.Sscanf(s.cookie, "%d.%d.%s", &session.Role, &end, &session.ID)
-		session.Expires, valid = end*1e6, err == nil && sameText(session.ID, signOlder(p, session.Role, end))
 	}
-	if !valid {
+	var session access.Session
+	sealed, ok := strings.CutPrefix(s.cookie, sessionPrefix)
+	if !ok || !unseal(p, sealed, &session, func() string { return sessionPurpose(p, &session) }) {
 		return access.Identity{}, access.ErrSessionEnded
 	}
 	return p.Resume(session, s.From)
-}
-
-func signOlder(p *access.Policy, role uint64, end int64) string {
-	return sign(p, "console", fmt.Sprintf("%d.%d.%s", role, end, p.RoleByID(role).GetPassword()))
 }
 
 func sign(p *access.Policy, purpose, text string) string {

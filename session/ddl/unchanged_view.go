@@ -53,7 +53,7 @@ func (ex *Executor) keepUnchanged(ctx context.Context, def *internalv1.ViewDef) 
 	return &internalv1.CommandResult{Index: c.State.Index, Notice: notice}, nil
 }
 
-// warnIfNotReset follows an unchanged CREATE OR REPLACE. It warns where the statement was probably meant to empty the view, as it did before 0.4.0.
+// warnIfNotReset follows an unchanged CREATE OR REPLACE. It warns where the statement was probably meant to empty the view.
 func (ex *Executor) warnIfNotReset(name string, out result.Output) error {
 	c := ex.catalog.Snapshot()
 	o := c.ByName[name]

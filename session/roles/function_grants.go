@@ -2,7 +2,6 @@ package roles
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -24,7 +23,7 @@ func (c *request) functionGrants(st *syntax.Grant) error {
 		return fault.SQL(fault.Invalid, "0LP01", "column privileges are only valid for relations")
 	}
 	names, err := c.functionsOf(st)
-	// Releases up to 0.4.0 ignored these statements, so scripts may name roles that do not exist, or functions of other owners.
+	// As in PostgreSQL, a role that may call a function but not grant that gets a warning instead of an error.
 	names = slices.DeleteFunc(names, func(name string) bool {
 		on := access.Function(name)
 		has, grantable := c.policy.Privileges(c.who.Role, on)
@@ -38,14 +37,7 @@ func (c *request) functionGrants(st *syntax.Grant) error {
 		return err
 	}
 	to, err := c.refs(st.To)
-	to = slices.DeleteFunc(to, func(name string) bool {
-		unknown := name != access.PublicRole && c.policy.Role(name) == nil
-		if unknown {
-			c.noEffect(st, fmt.Sprintf("role %q does not exist", name))
-		}
-		return unknown
-	})
-	if err != nil || len(to) == 0 {
+	if err != nil {
 		return err
 	}
 	if st.GrantedBy != nil {

@@ -228,6 +228,9 @@ func (ex *Executor) CreateRole(ctx context.Context, st *syntax.CreateRole, out r
 		if st.Superuser != nil && *st.Superuser && !c.policy.IsSuperuser(c.who) {
 			return fault.New(fault.Denied, "permission denied to create role: only superusers can set the SUPERUSER attribute")
 		}
+		if err := c.maySetBypassRLS(st.Name, st.BypassRLS, "create"); err != nil {
+			return err
+		}
 		if st.IfNotExists && c.policy.Role(st.Name) != nil {
 			c.notice = append(c.notice, syntax.Notice{State: "42710", Message: fmt.Sprintf("role %q already exists, skipping", st.Name)})
 			return nil
@@ -235,7 +238,7 @@ func (ex *Executor) CreateRole(ctx context.Context, st *syntax.CreateRole, out r
 		def := &internalv1.RoleDef{Name: st.Name, Password: sha256, Password_512: sha512}
 		setIfGiven(&def.Superuser, st.Superuser)
 		setIfGiven(&def.Login, st.Login)
-		setIfGiven(&def.BypassRls, c.bypassRLS(st.Name, st.BypassRLS))
+		setIfGiven(&def.BypassRls, st.BypassRLS)
 		setIfGiven(&def.CreateRole, st.CreateRole)
 		setIfGiven(&def.ValidUntilUs, st.ValidUntil)
 		setIfGiven(&def.MaxConnections, st.MaxConnections)
@@ -264,16 +267,12 @@ func (ex *Executor) CreateRole(ctx context.Context, st *syntax.CreateRole, out r
 	})
 }
 
-// bypassRLS returns the new value of a role's BYPASSRLS, or nil to keep it. Earlier releases ignored the option, so it is never an error.
-func (c *request) bypassRLS(role string, given *bool) *bool {
-	if given == nil || *given == c.policy.Role(role).GetBypassRls() {
+// maySetBypassRLS lets only superusers change a role's BYPASSRLS. Anyone may repeat its current value, as dumps do.
+func (c *request) maySetBypassRLS(role string, given *bool, verb string) error {
+	if given == nil || *given == c.policy.Role(role).GetBypassRls() || c.policy.IsSuperuser(c.who) {
 		return nil
 	}
-	if !c.policy.IsSuperuser(c.who) {
-		c.notice = append(c.notice, syntax.Notice{State: "01000", Message: "BYPASSRLS was not changed, because that needs a superuser"})
-		return nil
-	}
-	return given
+	return fault.New(fault.Denied, "permission denied to %s role: only superusers can change the BYPASSRLS attribute", verb)
 }
 
 func (c *request) ignored(options []string) {
@@ -316,7 +315,12 @@ func (ex *Executor) AlterRole(ctx context.Context, st *syntax.AlterRole, out res
 		if err != nil {
 			return err
 		}
-		alter.BypassRls = c.bypassRLS(name, st.BypassRLS)
+		if err := c.maySetBypassRLS(name, st.BypassRLS, "alter"); err != nil {
+			return err
+		}
+		if c.policy.IsSuperuser(c.who) { // another role's repetition must not undo a concurrent change
+			alter.BypassRls = st.BypassRLS
+		}
 		own := c.isOwnRole(name) && !limits && st.Rename == "" &&
 			st.Superuser == nil && st.Login == nil && st.CreateRole == nil && st.ValidUntil == nil && st.MaxConnections == nil
 		if !own { // every role may change its own password and settings

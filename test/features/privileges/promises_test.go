@@ -50,6 +50,11 @@ func TestRoleAttributesAndLimits(t *testing.T) {
 	for _, sql := range []string{"ALTER ROLE dev PASSWORD 'x'", "CREATE TOKEN t FOR dev", "CREATE ROLE root SUPERUSER", "GRANT pg_monitor TO hired", "ALTER ROLE admin PASSWORD 'x'", "DROP ROLE dev"} {
 		manager.refused("42501", "", sql)
 	}
+	manager.refused("42501", "BYPASSRLS", "CREATE ROLE exempt BYPASSRLS")
+	c.admin.do("ALTER ROLE hired BYPASSRLS")
+	manager.refused("42501", "BYPASSRLS", "ALTER ROLE hired NOBYPASSRLS")
+	manager.do("ALTER ROLE hired BYPASSRLS NOLOGIN")
+	manager.refused("22023", "Boolean", "SET row_security = of_course")
 
 	c.admin.do("ALTER ROLE reader CONNECTION LIMIT 1")
 	reader.do("SELECT 1")
