@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -13,10 +14,10 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-// runJSON decodes the result of a command, which follows the lines about its progress.
+// runJSON decodes the result of a command.
 func runJSON(t *testing.T, into any, args ...string) {
-	lines := slices.Collect(strings.Lines(run(t, append(args, "--json")...)))
-	must(t, json.Unmarshal([]byte(lines[len(lines)-1]), into))
+	stdout, _ := process.Run(t, 0, exec.CommandContext(t.Context(), process.Binary(t), append(args, "--json")...))
+	must(t, json.Unmarshal([]byte(stdout), into))
 }
 
 func takeBackup(t *testing.T, n *process.Node, to string) string {

@@ -162,10 +162,11 @@ func TestRulesWithoutTheirInput(t *testing.T) {
 	n := process.Start(t, "--partitions", "1")
 	n.SQL(`CREATE STREAM p (card TEXT, amount INT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 seconds') WITH (key = 'card');
 		CREATE MATERIALIZED VIEW v AS SELECT * FROM p MATCH_RECOGNIZE (PARTITION BY card ORDER BY at MEASURES big.amount AS value
-		PATTERN (small+ big) WITHIN INTERVAL '10' MINUTE DEFINE small AS amount < 3, big AS amount > 500);
+		PATTERN ((small | other)+ big) WITHIN INTERVAL '10' MINUTE DEFINE small AS amount < 300, other AS amount < 300, big AS amount > 500 + sum(small.amount));
 		CREATE METRIC fraud AS SELECT card, value FROM v`)
 	check(t, "load", loadRules(t, n, diskRules+"  - {alert: Fraud, expr: fraud}\n"), "disks.yml: loaded 4 rules")
-	n.SQL(`INSERT INTO p SELECT 'busy', 1, TIMESTAMPTZ '2026-01-01 00:00Z' + g * INTERVAL '20 ms' FROM generate_series(1, 10100) g;
+	// Each sum of a subset of these rows is a partial match, so a few of them exceed the limit.
+	n.SQL(`INSERT INTO p SELECT 'busy', g, TIMESTAMPTZ '2026-01-01 00:00Z' + g * INTERVAL '20 ms' FROM generate_series(1, 200) g;
 		INSERT INTO p VALUES ('calm', 1, '2026-01-01 00:05Z'), ('calm', 900, '2026-01-01 00:06Z'), ('later', 5, '2026-01-01 01:00Z')`)
 	awaitShown(t, n, "SHOW RULES", `Fraud\|alerting\|metrics\|err\|.*incomplete`)
 	awaitRows(t, n, `SELECT coalesce(labels->>'card', labels->>'millrace_incomplete'), _state FROM "Fraud" ORDER BY 1`, "calm|firing; true|firing")
