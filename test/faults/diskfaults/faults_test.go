@@ -20,8 +20,8 @@ import (
 
 var (
 	firstSeed = flag.Int("seed", 1, "seed of the first fault")
-	faults    = flag.Int("faults", testsize.Pick(30, 2000), "number of faults on a single node")
-	rounds    = flag.Int("rounds", testsize.Pick(3, 50), "number of times that three nodes are damaged")
+	faults    = flag.Int("faults", testsize.Pick(12, 2000), "number of faults on a single node")
+	rounds    = flag.Int("rounds", testsize.Pick(1, 50), "number of times that three nodes are damaged")
 )
 
 var namesDamage = regexp.MustCompile(`damaged|corrupt`)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -27,6 +28,7 @@ func repeat(t *testing.T, interval time.Duration, step func()) (stop func()) {
 }
 
 func TestStutteringFollower(t *testing.T) {
+	testsize.Slow(t)
 	n1, n2, n3 := startThree(t, 1)
 	status, err := n1.Describe()
 	if err != nil {
@@ -74,6 +76,7 @@ func (n node) stutter() (stop func()) {
 }
 
 func TestStutteringNodeThatCannotBeBypassed(t *testing.T) {
+	testsize.Slow(t)
 	for _, role := range []string{"primary", "only follower"} {
 		t.Run(role, func(t *testing.T) {
 			t.Parallel()

@@ -43,7 +43,7 @@ func TestSealedNode(t *testing.T) {
 
 // TestGrownNode grows a cluster that an earlier release created. Its objects have no width, and must keep the original count.
 func TestGrownNode(t *testing.T) {
-	for _, release := range releases {
+	for _, release := range sampledReleases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			n := process.New(t)
@@ -57,7 +57,7 @@ func TestGrownNode(t *testing.T) {
 
 // TestDumpedNode dumps the objects of an earlier release. Their plan must be empty, although they were planned differently.
 func TestDumpedNode(t *testing.T) {
-	for _, release := range releases {
+	for _, release := range sampledReleases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			n, dir := process.New(t), t.TempDir()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -68,6 +69,7 @@ func TestProgramsOf03(t *testing.T) {
 }
 
 func TestLargeWindowPartitionOf03(t *testing.T) {
+	testsize.Slow(t)
 	n := openPrograms(t, "20086f11")
 	for last := 40_000; last <= 120_000; last += 40_000 {
 		n.SQL("INSERT INTO scores SELECT 'hot', i, repeat('x', 200) FROM generate_series(%d, %d) i", last-39_999, last)

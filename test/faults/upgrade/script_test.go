@@ -14,11 +14,15 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
 // releases lists the earlier releases in ascending order.
 var releases = []string{"47d7088", "bf9dab99", "20086f11", "4eaa22e0", "14ea9513"}
+
+// sampledReleases is for the tests of what can be done after an upgrade. Only the full run repeats them for every release.
+var sampledReleases = testsize.Pick([]string{releases[0], releases[len(releases)-1]}, releases)
 
 // password is that of every role in the fixtures. A cluster without authentication ignores it.
 const password = "upgrade-test"

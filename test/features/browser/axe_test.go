@@ -9,6 +9,8 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
+
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 //go:embed testdata/axe.min.js.gz
@@ -28,9 +30,14 @@ func axeSource(t *testing.T) string {
 }
 
 // accessible checks the open page with all rules of axe-core, checks its contrast again in the dark theme, and checks that it fits a phone.
+// axe-core takes seconds for a page, so only the full run applies it to more than the first page of a tab.
 func (b *tab) accessible(axe string) {
 	b.t.Helper()
 	defer b.fitsPhone()
+	if b.audited && !testsize.All() {
+		return
+	}
+	b.audited = true
 	js[any](b, axe+"; null")
 	for theme, rules := range map[string]string{"light": "", "dark": `, runOnly: ["color-contrast"]`} {
 		_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{

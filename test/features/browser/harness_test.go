@@ -136,6 +136,8 @@ type tab struct {
 	site *site
 	ctx  context.Context
 
+	audited bool // axe-core has checked a page
+
 	mu       sync.Mutex
 	faults   []string
 	received float64 // bytes over the wire

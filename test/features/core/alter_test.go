@@ -6,11 +6,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 // TestAlterWhileRecordsCome changes the columns of a table and a stream of three nodes while others insert and send, and lets a node die and
 // come back meanwhile: each row has what its statement or record said, or the DEFAULT, whichever node is asked and whenever.
 func TestAlterWhileRecordsCome(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	nodes := cluster(t, 3)
 	a := nodes[0].GRPC

@@ -158,6 +158,7 @@ func nexmarkSideInput(t *testing.T) string {
 // TestNexmark maintains Nexmark's queries on three nodes. The cluster makes persons and auctions itself, and a producer sends the bids. A node is
 // killed in between, and some of the views come later and read what was before.
 func TestNexmark(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	nodes := cluster(t, 3)
 	s := nodes[0]

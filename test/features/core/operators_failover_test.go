@@ -6,12 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // TestOperatorsSurviveFailover compares views with their own queries while nodes are killed. Package operators compares
 // both with independent models.
 func TestOperatorsSurviveFailover(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	queries := map[string]string{
 		"priced":  "SELECT e.a, e.b, p.at FROM edges e ASOF LEFT JOIN events p ON p.k = e.a % 4 AND p.n <= e.b",

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -40,6 +41,7 @@ func produce(t *testing.T, n *process.Node) {
 const digest = "SELECT count(*), sum(_offset * coalesce(id, 1)), max(who) FROM s"
 
 func TestStreamOnThreeNodesWithArchive(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	nodes, archive := startCluster(t, 3), t.TempDir()
 	n := nodes[0]

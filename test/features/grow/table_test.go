@@ -65,6 +65,7 @@ func (w *worker) advance(t *testing.T) {
 // Sessions on all nodes change a table while it is widened twice. Single statements never fail, and each session reads its own writes.
 // Transactions may have to be retried, but each committed transfer counts once.
 func TestWidenTableUnderStatements(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	const accounts, keys = 40, 50
 	c, ctx := startCluster(t, 3, 2), context.Background()

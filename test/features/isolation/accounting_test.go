@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -55,6 +56,7 @@ func recipeCatalog(t *testing.T) sql.Catalog {
 // TestOperatorsAccountForMemory measures the heap while each stage of each recipe processes a large tick, and compares it with what the stage has
 // reported. It also fails for a kind of operator that no recipe contains. It is not parallel, because it measures the whole process.
 func TestOperatorsAccountForMemory(t *testing.T) {
+	testsize.Slow(t)
 	c := recipeCatalog(t)
 	covered := map[plan.OpKind]bool{}
 	for _, r := range recipes {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -23,6 +24,7 @@ const workloadPatience = 3 * time.Second
 
 // TestExpensiveWorkloads runs generated views and queries, which may fail in any way but one: the node must stay within its memory.
 func TestExpensiveWorkloads(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n := process.Start(t, "--memory", fmt.Sprint(*memory, "MiB"), "--pprof")
 	n.SQL("%s", functions)

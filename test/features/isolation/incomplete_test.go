@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -60,6 +61,7 @@ func (p *pager) await(t *testing.T, changes map[string][]string) {
 
 // The key "busy" exceeds its quota all the time, but the view stops counting its rows. The alerts are several views away from that one.
 func TestAlertsOverIncompleteView(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n := startLimited(t, 1, runningText)[0]
 	p := &pager{changes: map[string][]string{}}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -54,6 +55,7 @@ func TestSpilling(t *testing.T) {
 
 // TestSpillingOnAllNodes is TestSpilling on two nodes that spread even small queries.
 func TestSpillingOnAllNodes(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, spillingFlags...)
 	process.StartWithShortIntervals(t, append([]string{"--name", "n2", "--join", n.Gossip}, spillingFlags...)...)

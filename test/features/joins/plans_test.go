@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -140,6 +141,9 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "joins added and removed" && name != "rows of an outer join without their key" && name != "partitioned star" {
+				testsize.Slow(t)
+			}
 			t.Parallel()
 			n := process.Start(t, "--partitions", "4")
 			createStar(n, "STREAM", 3000)

@@ -250,7 +250,7 @@ func TestChainsOfChangesLoseNothing(t *testing.T) {
 			t.Error("the chains must have both outcomes")
 		}
 	})
-	for seed := range uint64(testsize.Pick(2, 12)) {
+	for seed := range uint64(testsize.Pick(1, 12)) {
 		for i, shape := range chainShapes {
 			name := fmt.Sprintf("%s_%d", shape.name, seed)
 			c := &chain{chainShape: shape, n: n, random: rand.New(rand.NewPCG(seed, uint64(i))), names: strings.NewReplacer("$", name+"_"), def: chainDefinition{factor: 2, limit: -1, most: true}}

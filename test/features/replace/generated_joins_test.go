@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
@@ -100,7 +101,7 @@ func generatedJoins(t *testing.T, n *process.Node, oracle string, seeds int) {
 func TestGeneratedJoins(t *testing.T) {
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, "--partitions", "3")
-	generatedJoins(t, n, n.URL(), 4)
+	generatedJoins(t, n, n.URL(), testsize.Pick(2, 4))
 }
 
 func TestSystemGeneratedJoins(t *testing.T) {

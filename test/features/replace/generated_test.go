@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
@@ -260,7 +261,7 @@ func generatedChanges(t *testing.T, n *process.Node, oracle string, seeds, chang
 func TestGeneratedChanges(t *testing.T) {
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, "--partitions", "3")
-	generatedChanges(t, n, n.URL(), 1, 8)
+	generatedChanges(t, n, n.URL(), 1, testsize.Pick(3, 8))
 }
 
 func TestSystemGeneratedChanges(t *testing.T) {

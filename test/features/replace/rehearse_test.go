@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -63,6 +64,7 @@ func TestRehearsalOfContinuedViews(t *testing.T) {
 }
 
 func TestRehearsalOfGeneratedChanges(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, "--partitions", "3")
 	for i, g := range groupings {

@@ -285,6 +285,7 @@ func TestSeekByTime(t *testing.T) {
 }
 
 func TestJoiningNodeCopiesTheTail(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	r := coldRig(t, 40, "--replicas", "2")
 	second := newNode(t, "--name", "n2", "--join", r.Gossip)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/process"
 )
@@ -144,6 +145,7 @@ func TestProblemOfAlteredRowsLastsUntilTheRepairIsVerified(t *testing.T) {
 
 // Each view has more rows than one check compares, and another type of key.
 func TestSamplesFindMissingRows(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n := process.Start(t, append([]string{"--partitions", "2"}, verifyNever...)...)
 	n.SQL("CREATE STREAM s (id BIGINT, name TEXT, tag TEXT, at TIMESTAMPTZ)")

@@ -17,7 +17,7 @@ import (
 // TestVerifyViewAcceptsTheCorpus replays cases on a node. Their views are correct, so any difference that VERIFY VIEW reports is false.
 // Every second case loses the records of its streams halfway.
 func TestVerifyViewAcceptsTheCorpus(t *testing.T) {
-	testsize.Long(t)
+	testsize.Slow(t)
 	files, err := filepath.Glob("testdata/*.json")
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -38,6 +39,7 @@ func awaitSealed(t *testing.T, n *process.Node, samples int) {
 
 // Followers build no series files, so they get small only by fetching the primary's. They still index the newest samples, for a failover.
 func TestFollowersFetchSeriesFiles(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	const series, scrapes = 3000, 30
 	first := process.StartWithShortIntervals(t, "--partitions", "1", "--pprof")

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -17,7 +18,7 @@ func TestInheritedState(t *testing.T) {
 	n := process.StartWithShortIntervals(t, "--partitions", "2")
 	n.SQL("%s; %s; INSERT INTO events %s", relations, userAggregate, rows)
 	for i, q := range corpus() {
-		if q.traits&timed != 0 {
+		if q.traits&timed != 0 || i%testsize.Pick(5, 1) != 0 {
 			continue
 		}
 		t.Run(q.name, func(t *testing.T) {
@@ -59,7 +60,7 @@ func TestChangedState(t *testing.T) {
 		}
 	})
 	for i, q := range corpus() {
-		if q.traits&timed != 0 {
+		if q.traits&timed != 0 || (i+2)%testsize.Pick(5, 1) != 0 {
 			continue
 		}
 		t.Run(q.name, func(t *testing.T) {

@@ -27,8 +27,8 @@ const streamColumns = columns + ", WATERMARK FOR at AS at - INTERVAL '30 days'" 
 
 const relations = "CREATE STREAM events (" + streamColumns + "); CREATE TABLE facts (" + columns + ", PRIMARY KEY (id))"
 
-// TestStrategies compares each query of the corpus under every execution strategy with its result in memory. The strategies take turns at the
-// time zones, unless the result depends on the zone.
+// TestStrategies compares each query of the corpus under every execution strategy with its result in memory. Unless the result depends on the
+// time zone, the standard run uses every second strategy, and these take turns at the zones.
 func TestStrategies(t *testing.T) {
 	t.Parallel()
 	plain, tiny := process.Start(t, "--partitions", "2"), process.Start(t, "--partitions", "2", "--query-memory", "1MiB")
@@ -64,7 +64,7 @@ func TestStrategies(t *testing.T) {
 			reference, expected := strategy{node: plain, relation: "events"}, map[string][][]string{}
 			for j, st := range strategies {
 				for z, zone := range zones {
-					if q.traits&st.excluded != 0 || q.traits&zoned == 0 && (i+j+z)%testsize.Pick(len(zones), 1) != 0 {
+					if q.traits&st.excluded != 0 || q.traits&zoned == 0 && (i+j+z)%testsize.Pick(2*len(zones), 1) != 0 {
 						continue
 					}
 					effective := "UTC"
