@@ -328,6 +328,7 @@ func TestWiderCopyKeepsRestartedIdleTime(t *testing.T) {
 	t.Parallel()
 	r := newWidthRun(t, 1)
 	r.grow(mostPartitions)
+	r.widenStream(mostPartitions)()
 	r.tick()
 	v, c := r.add(windows(true), 2), r.c
 	r.checkNow(v)
