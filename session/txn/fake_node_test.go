@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,7 +60,8 @@ type fakeNode struct {
 	engine  *Engine
 	table   *sql.Object
 
-	open      ids.Tick // stamps the writes; all earlier ticks are readable
+	reaching  sync.Mutex // a statement asks about its inputs concurrently
+	open      ids.Tick   // stamps the writes; all earlier ticks are readable
 	versions  map[int64][]rowVersion
 	changedAt map[uint64]ids.Tick // by the hash of a key, or by a claim
 	termBegan ids.Tick            // the primaries treat all rows as changed up to this tick
@@ -164,6 +166,8 @@ func (n *fakeNode) closeTick() {
 
 // reach closes ticks until one is readable, and returns the newest readable tick.
 func (n *fakeNode) reach(tick ids.Tick) ids.Tick {
+	n.reaching.Lock()
+	defer n.reaching.Unlock()
 	for n.open <= tick {
 		n.closeTick()
 	}
