@@ -99,7 +99,7 @@ test-systems: test-binaries # the tests against real servers, which it installs 
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-systems-core
-test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test/features/core ./connect/redis ./connect/nats ./connect/mqtt ./cluster/backup ./test/features/privileges ./test/features/erasure ./test/features/sdk
+test-systems-core: SYSTEM_PACKAGES = ./test/features/sdk ./connect/s3 ./connect/mysql ./connect/postgres ./test/features/privileges ./test/features/core ./connect/redis ./test/features/erasure ./connect/nats ./connect/mqtt ./cluster/backup
 test-systems-core: test-systems # the part that CI runs
 
 .PHONY: test-upgrade

@@ -23,8 +23,9 @@ import (
 
 var suiteFilter = flag.String("suite", ".", "run only these tests of the previous release, as with -run")
 
-// slowTests are the tests of the previous suite that only make test-all runs.
-const slowTests = "^(TestDamagedFolder|TestNexmark)$"
+// slowTests are the tests of the previous suite that only make test-all runs. They exercise faults and load rather than interfaces.
+const slowTests = "^Test(AlterWhileRecordsCome|CutOff|DamagedFolder|Demo|DiskFull|KafkaGroup|LostMajority|Nexmark|OperatorsSurviveFailover|" +
+	"ReplaceAtRuntime|TableCompaction|TableStatementsExclude|ThreeNodesAgree|WrongJoin)$"
 
 // TestPreviousSuite runs the previous release's black-box tests, with that release's client, against the current binary. Each difference must be
 // listed with its justification in the release's differences.txt. Messages may be reworded, so their text is not compared.
@@ -51,7 +52,7 @@ func TestPreviousSuite(t *testing.T) {
 	}
 	for key := range expected {
 		if _, ok := found[key]; !ok && *suiteFilter == "." {
-			t.Logf("%s is listed, but did not differ", key)
+			t.Errorf("%s is listed, but did not differ", key)
 		}
 	}
 }
@@ -69,6 +70,11 @@ func runScenarios(t *testing.T, dir string) map[string]string {
 	const nodePackage = `"github.com/millrace/millrace/node"`
 	suiteEdit{"node_test.go", "addresses, stop, err :=", startProcess}.apply(t, dir)
 	suiteEdit{"node_test.go", nodePackage, nodePackage + `; "github.com/millrace/millrace/test/kit/process"`}.apply(t, dir)
+	// The runner of the SQL scenarios starts its own node of the previous release, so it is directed to the binary instead.
+	const dial = "conn, err := grpc.NewClient("
+	suiteEdit{"../../../cmd/scenario/run.go", dial, `addresses.GRPC = ctx.Value("binary").(string); ` + dial}.apply(t, dir)
+	suiteEdit{"sql_test.go", "script.Run(t.Context(),", `script.Run(context.WithValue(t.Context(), "binary", startNode(t).GRPC),`}.apply(t, dir)
+	suiteEdit{"sql_test.go", `"flag"`, `"context"; "flag"`}.apply(t, dir)
 	run(t, "go", "-C", dir, "test", "-c", "-vet=off", testTags, "-ldflags=-s -w", "-o", "suite.test", ".")
 	return runSuite(t, dir, *suiteFilter)
 }
