@@ -12,8 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/storage/objstore"
@@ -124,7 +123,7 @@ func (c *directoryCatalog) create(ctx context.Context, shapes []*shape, spec par
 	}
 	c.version = 0
 	return c.save(ctx, map[string]any{
-		"format-version": 2, "table-uuid": uuid.NewString(), "location": c.store.URL(c.folder), "last-sequence-number": 0, "last-column-id": lastID,
+		"format-version": 2, "table-uuid": uuid.NewV4().String(), "location": c.store.URL(c.folder), "last-sequence-number": 0, "last-column-id": lastID,
 		"last-updated-ms": time.Now().UnixMilli(), "schemas": []any{icebergSchema(shapes)}, "current-schema-id": 0,
 		"partition-specs": []any{spec}, "default-spec-id": 0, "last-partition-id": firstPartitionID + len(spec.Fields) - 1,
 		"sort-orders": []any{map[string]any{"order-id": 0, "fields": []any{}}}, "default-sort-order-id": 0,

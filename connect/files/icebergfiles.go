@@ -13,8 +13,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/twmb/avro"
 	"github.com/twmb/avro/ocf"
 
@@ -194,7 +194,7 @@ func (t *tableFiles) writeManifest(ctx context.Context, m *tableMetadata, s *sna
 	if content != contentRows {
 		header["content"] = "deletes"
 	}
-	out.Path, out.Length, err = writeAvro(ctx, t, fmt.Sprintf("%s-m%d-%s.avro", uuid.NewString(), content, t.tag), manifestSchema(typ), header, entries)
+	out.Path, out.Length, err = writeAvro(ctx, t, fmt.Sprintf("%s-m%d-%s.avro", uuid.NewV4().String(), content, t.tag), manifestSchema(typ), header, entries)
 	return out, err
 }
 
@@ -204,7 +204,7 @@ func (t *tableFiles) writeManifestList(ctx context.Context, s *snapshot, manifes
 	if s.Parent != 0 {
 		header["parent-snapshot-id"] = strconv.FormatInt(s.Parent, 10)
 	}
-	s.ManifestList, _, err = writeAvro(ctx, t, fmt.Sprintf("snap-%d-1-%s.avro", s.ID, uuid.NewString()), manifestListSchema, header, manifests)
+	s.ManifestList, _, err = writeAvro(ctx, t, fmt.Sprintf("snap-%d-1-%s.avro", s.ID, uuid.NewV4().String()), manifestListSchema, header, manifests)
 	return err
 }
 

@@ -3,11 +3,10 @@ package kafka
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json/jsontext"
 	"errors"
 	"slices"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/connect"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"

@@ -2,14 +2,13 @@ package autoschema
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
+	json2 "encoding/json/v2"
 	"errors"
 	"io"
 	"slices"
 	"strings"
 	"time"
-
-	json2 "github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"

@@ -2,12 +2,11 @@ package autoschema
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"

@@ -3,12 +3,11 @@ package avro
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 const (

@@ -1,10 +1,9 @@
 package avro
 
 import (
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Target describes the column, or the part of one, that a value is decoded for. A nil Target accepts any value in its natural form.

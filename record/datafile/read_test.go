@@ -3,6 +3,7 @@ package datafile
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -14,7 +15,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/internal/charset"
 )

@@ -2,12 +2,11 @@ package geometry
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"strconv"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // AppendFromGeoJSON appends the geometry of a GeoJSON geometry object (RFC 7946). It has the given SRID unless the object has a crs member.

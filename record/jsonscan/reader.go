@@ -3,12 +3,11 @@ package jsonscan
 import (
 	"bytes"
 	"encoding/hex"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/internal/fault"
 )

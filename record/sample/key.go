@@ -2,9 +2,8 @@ package sample
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"strconv"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/millrace/millrace/record"
 )

@@ -6,8 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/millrace/millrace/internal/fault"
 )

@@ -10,7 +10,7 @@ import uuid
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, Self, TypeVar
+from typing import Any, Literal, Self
 from urllib.parse import quote
 
 from ._fork import ProcessLocal
@@ -27,7 +27,6 @@ Statement = tuple[str, Sequence[object]]
 
 Records = Iterable[Mapping[str, object] | bytes] | Frame
 
-_Closable = TypeVar("_Closable", bound=Stoppable | AsyncSubscription[Any])
 
 _MAX_REQUESTS = 100  # that an AsyncClient runs at a time
 _MAX_RETRY_SECONDS = 1800  # the cluster keeps an idempotency key for twice as long
@@ -90,7 +89,7 @@ class BaseClient(ProcessLocal):
                 subscription.close()
         self._transport.close()
 
-    def _track(self, subscription: _Closable) -> _Closable:
+    def _track[S: Stoppable | AsyncSubscription[Any]](self, subscription: S) -> S:
         with self._lock:
             self._subscriptions.add(subscription)
         return subscription

@@ -6,12 +6,10 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TypeVar
 from urllib.parse import SplitResult
 
 from ._io import IO
 
-T = TypeVar("T")
 
 _CONNECT_SECONDS = 5
 _PIECE_BYTES = 1 << 18  # the timeout applies to each piece of a request
@@ -150,7 +148,7 @@ class Connection:
             return b""
         return await self._io.receive(self._socket, self._timeout)
 
-    async def _exchange(self, operation: Callable[[], T]) -> T:
+    async def _exchange[T](self, operation: Callable[[], T]) -> T:
         """Runs an operation of TLS, and carries the bytes that it produces and needs."""
         assert self._socket
         while True:

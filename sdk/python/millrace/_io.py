@@ -9,11 +9,10 @@ import threading
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from ._fork import ProcessLocal
 
-T = TypeVar("T")
 
 _RECEIVE_BYTES = 1 << 16
 
@@ -25,10 +24,10 @@ class IO(Protocol):
     async def send(self, connected: socket.socket, data: bytes, timeout: float) -> None: ...
     async def receive(self, connected: socket.socket, timeout: float) -> bytes: ...
     async def sleep(self, seconds: float) -> None: ...
-    async def compute(self, function: Callable[[], T]) -> T: ...
+    async def compute[T](self, function: Callable[[], T]) -> T: ...
 
 
-def complete(coroutine: Coroutine[Any, Any, T]) -> T:
+def complete[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Returns the result of a coroutine that waits only through Blocking."""
     try:
         coroutine.send(None)
@@ -55,7 +54,7 @@ class Blocking:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)  # noqa: ASYNC251
 
-    async def compute(self, function: Callable[[], T]) -> T:
+    async def compute[T](self, function: Callable[[], T]) -> T:
         return function()
 
 
@@ -133,5 +132,5 @@ class Asyncio:
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def compute(self, function: Callable[[], T]) -> T:
+    async def compute[T](self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)

@@ -4,21 +4,20 @@ import asyncio
 from collections.abc import AsyncIterator, Generator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from ._io import Stoppable, Stopped, complete
 from ._subscription import Source
 
-T = TypeVar("T")
 
 
-def _generate(source: Source[T]) -> Generator[T, None, None]:
+def _generate[T](source: Source[T]) -> Generator[T]:
     with closing(source), suppress(Stopped):
         while True:
             yield complete(source.next())
 
 
-class Subscription(Generator[T, None, None]):
+class Subscription[T](Generator[T]):
     """A generator that any thread can close. It also supports async for, and canceling that task closes it."""
 
     def __init__(self, source: Source[T], io: Stoppable) -> None:
@@ -54,7 +53,7 @@ class Subscription(Generator[T, None, None]):
             self._source.close()
 
 
-class AsyncSubscription(Generic[T]):
+class AsyncSubscription[T]:
     """An asynchronous iterator. Canceling a task closes the subscription that its async for reads.
 
     Canceling anext, as a timeout does, leaves the subscription open and loses nothing.

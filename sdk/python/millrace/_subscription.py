@@ -5,7 +5,7 @@ import os
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 from urllib.parse import urlencode
 
 from ._http import Connection
@@ -13,7 +13,6 @@ from ._io import IO
 from ._transport import Error, Transport, backoff, log, parse_error
 from ._values import Column, Row, decoder, encode, plain
 
-T_co = TypeVar("T_co", covariant=True)
 
 _SILENCE_SECONDS = 35  # a node sends something about every 10 seconds
 
@@ -52,10 +51,10 @@ class Snapshot:
     warning: str | None
 
 
-class Source(Protocol[T_co]):
+class Source[T](Protocol):
     """An endless sequence. It is not an asynchronous generator, because a running loop would finalize that even for a blocking caller."""
 
-    async def next(self) -> T_co: ...
+    async def next(self) -> T: ...
     def close(self) -> None: ...
 
 

@@ -50,7 +50,7 @@ export function inNode(): boolean {
 
 function builtin<N extends keyof Builtins>(name: N): Builtins[N] {
   const module = runtime.process?.getBuiltinModule?.(name);
-  if (!module) throw new TypeError("caFile and a timeout above five minutes need Node.js 20.16, 22.3 or later; a browser uses its own list of trusted CAs");
+  if (!module) throw new TypeError("caFile and a timeout above five minutes need Node.js; a browser uses its own list of trusted CAs");
   return module;
 }
 

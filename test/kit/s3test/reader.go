@@ -37,7 +37,8 @@ func (b *Bucket) NewReader() *Reader {
 // NewJavaReader starts a reader that uses Iceberg's Java library. Its requests have a Table, and a list of columns as their Query.
 func (b *Bucket) NewJavaReader() *Reader {
 	b.t.Helper()
-	java := []string{"java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", systems.Install(b.t, "icebergjava")["ICEBERG_CLASSPATH"]}
+	programs := systems.Install(b.t, "icebergjava")
+	java := []string{filepath.Join(programs["JAVA_HOME"], "bin", "java"), "-Xmx512m", "-XX:TieredStopAtLevel=1", "-cp", programs["ICEBERG_CLASSPATH"]}
 	return startScript(b.t, java, "icebergjava/Read.java", b.URL, b.AccessKey, b.SecretKey)
 }
 

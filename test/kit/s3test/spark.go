@@ -19,7 +19,7 @@ func StartSpark(t testing.TB, settings ...string) *Spark {
 	t.Helper()
 	programs := systems.Install(t, "spark")
 	settings = append(settings, "spark.driver.extraClassPath="+programs["SPARK_CLASSPATH"])
-	return &Spark{startScript(t, []string{programs["SPARK_PYTHON"]}, "spark/sql.py", settings...), t}
+	return &Spark{startScript(t, []string{"env", "JAVA_HOME=" + programs["JAVA_HOME"], programs["SPARK_PYTHON"]}, "spark/sql.py", settings...), t}
 }
 
 // Await repeats a statement until its rows print as want.

@@ -6,6 +6,9 @@ ICEBERG=1.10.1
 
 install() { maven org.apache.iceberg:iceberg-{core,data,parquet,orc,aws,aws-bundle}:"$ICEBERG" org.apache.hadoop:hadoop-client-{api,runtime}:3.4.1; }
 
-programs() { echo "ICEBERG_CLASSPATH=$(classpath)"; }
+programs() {
+    echo "JAVA_HOME=$JAVA_HOME"
+    echo "ICEBERG_CLASSPATH=$(classpath)"
+}
 
 service "$@"

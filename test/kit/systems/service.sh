@@ -13,6 +13,10 @@ system=$(basename "$0" .sh)
 cache=${MILLRACE_SYSTEMS_CACHE:-/var/tmp/millrace-systems}
 PATIENCE=${PATIENCE:-180}
 
+# Cassandra, Hadoop and Spark do not run on Java 25, so all Java programs get the version that maven installs.
+export JAVA_HOME=/usr/lib/jvm/java-17-openjdk-$(dpkg --print-architecture)
+PATH=$JAVA_HOME/bin:$PATH
+
 service() {
     case ${1:-start} in
         start) begin ;;
@@ -62,6 +66,7 @@ conda() {
 # maven GROUP:ARTIFACT:VERSION[:CLASSIFIER]...: the jars with all that they need; $(classpath) names them.
 maven() {
     local coordinates group artifact version classifier folder=$cache/$system
+    debian openjdk-17-jdk-headless
     mkdir -p "$folder"
     {
         echo '<project><modelVersion>4.0.0</modelVersion><groupId>peers</groupId>'

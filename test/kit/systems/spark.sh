@@ -14,6 +14,7 @@ install() {
 }
 
 programs() {
+    echo "JAVA_HOME=$JAVA_HOME"
     echo "SPARK_PYTHON=$environment/bin/python"
     echo "SPARK_CLASSPATH=$(classpath)"
 }
