@@ -10,7 +10,6 @@ from urllib.parse import SplitResult
 
 from ._io import IO
 
-
 _CONNECT_SECONDS = 5
 _PIECE_BYTES = 1 << 18  # the timeout applies to each piece of a request
 _MAX_LINE, _MAX_HEADERS = 1 << 16, 100

@@ -13,7 +13,6 @@ from typing import Any, Protocol, cast
 
 from ._fork import ProcessLocal
 
-
 _RECEIVE_BYTES = 1 << 16
 
 

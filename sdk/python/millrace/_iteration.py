@@ -10,7 +10,6 @@ from ._io import Stoppable, Stopped, complete
 from ._subscription import Source
 
 
-
 def _generate[T](source: Source[T]) -> Generator[T]:
     with closing(source), suppress(Stopped):
         while True:

@@ -13,7 +13,6 @@ from ._io import IO
 from ._transport import Error, Transport, backoff, log, parse_error
 from ._values import Column, Row, decoder, encode, plain
 
-
 _SILENCE_SECONDS = 35  # a node sends something about every 10 seconds
 
 

@@ -50,7 +50,7 @@ def parse_error(status: int, body: bytes) -> Error:
     try:
         response = json.loads(body)
         error = response["error"]
-    except (ValueError, KeyError, TypeError):  # from a proxy
+    except ValueError, KeyError, TypeError:  # from a proxy
         response, error = None, f"HTTP status {status}: {body[:500].decode(errors='replace').strip()}"
     if isinstance(error, dict):
         return Error(error.get("message", ""), error.get("code", ""), error.get("reason", ""), error.get("temporary", False), response)
