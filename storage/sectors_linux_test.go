@@ -106,6 +106,7 @@ func TestScrubOfUnreadableSectors(t *testing.T) {
 	for _, match := range []func(string) bool{pebblefile.IsWAL, pebblefile.IsManifest, pebblefile.IsTable, pebblefile.IsBlob} {
 		fillModel(t, rng, s, model, 50)
 		noError(t, s.Flush())
+		noError(t, s.db.Compact(t.Context(), []byte{0}, []byte{0xff}, false)) // a scrub ignores a file that a compaction in the background replaces
 		name := slices.Max(pathsIn(t, fs, dir, match))
 		if pebblefile.IsWAL(name) {
 			fillModel(t, rng, s, model, 20)
