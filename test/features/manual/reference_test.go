@@ -83,7 +83,7 @@ func subcommands(help string) (names []string) {
 	return names
 }
 
-var loginFlagLine = regexp.MustCompile(`(?m)^ +--(?:user|password-file|token-file|certs|insecure) .*$`)
+var loginFlagLine = regexp.MustCompile(`(?m)^ +--(?:user|password-file|token-file|certs|insecure)[ \[].*$`)
 
 // withoutFlags removes the given lines from a help text, however they are aligned. It changes nothing unless the text has all of them,
 // because a flag of the same name can mean something else in another command.
@@ -137,7 +137,7 @@ func TestReferenceCommands(t *testing.T) {
 // serveFlag is a flag of millrace serve. Its default is empty if the help states none, or describes it in words.
 type serveFlag struct{ name, kind, usage, byDefault string }
 
-var flagLine = regexp.MustCompile(`^ +(?:-\w, )?--([a-z0-9-]+)(?: (\S+))?  +(.+?)(?: \(default "?([^\s"]+)"?\))?$`)
+var flagLine = regexp.MustCompile(`^ +(?:-\w, )?--([a-z0-9-]+)(?:\[=true\|false\])?(?: (\S+))?  +(.+?)(?: \(default "?([^\s"]+)"?\))?$`)
 
 func serveFlags(t *testing.T) (flags []serveFlag) {
 	t.Helper()

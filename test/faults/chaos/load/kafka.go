@@ -151,7 +151,7 @@ func (l *Load) copySession(ctx context.Context, s *kgo.GroupTransactSession) err
 // maxCopied bounds the records of a transaction, so that they fit in one batch of 1 MB; see copyOptions.
 const maxCopied = 5000
 
-// copyOptions configure the producer of a copier. Manual flushing gives a transaction one batch per partition, which avoids a defect of franz-go 1.22.4.
+// copyOptions configure the producer of a copier. Manual flushing gives a transaction one batch per partition, which avoids a defect of franz-go 1.22.
 // If a partition's first batch fails while its second one waits for an AddPartitionsToTxn request that also fails, the client resumes at the second
 // batch (kgo's undoStagedBatches). It never resends or fails the first one, and ignores the responses to all later ones.
 func copyOptions(id int) []kgo.Opt {

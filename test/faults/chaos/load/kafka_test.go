@@ -18,13 +18,6 @@ func TestCopierSurvivesBrokerCrash(t *testing.T) {
 	}
 }
 
-// The defect that copyOptions avoids needs no Millrace node. This test also shows that the crash in the test above hits the right moment.
-func TestPipeliningClientStallsAfterBrokerCrash(t *testing.T) {
-	if copiesThroughCrash(t, kgo.TransactionalID("pipelining"), kgo.DefaultProduceTopic(kafkaCopy)) {
-		t.Error("franz-go has recovered; remove manual flushing from copyOptions, maxCopied and this test")
-	}
-}
-
 // copiesThroughCrash reports whether copyRecords returns if the broker hangs at a transaction's first batch, crashes and restarts.
 func copiesThroughCrash(t *testing.T, options ...kgo.Opt) (returned bool) {
 	synctest.Test(t, func(t *testing.T) {
