@@ -39,7 +39,7 @@ func packBytes(dst, array []byte) []byte {
 // compressed returns how many bytes S2 makes of a text. It uses what is behind buf.
 func compressed(buf, text []byte) int {
 	most := s2.MaxEncodedLen(len(text))
-	return len(s2.Encode(room(buf, most)[len(buf):], text))
+	return len(s2.Encode(room(buf, most)[len(buf):], text)) //lint:ignore SA1019 the stored format is S2
 }
 
 func packRepeated(dst, array []byte) ([]byte, bool) {
@@ -50,7 +50,7 @@ func packRepeated(dst, array []byte) ([]byte, bool) {
 	out := append(begin(dst, repeated, len(array)), 0, 0, 0, 0)
 	at := len(out)
 	out = room(out, most)
-	n := len(s2.Encode(out[at:], array))
+	n := len(s2.Encode(out[at:], array)) //lint:ignore SA1019 the stored format is S2
 	binary.LittleEndian.PutUint32(out[at-4:], uint32(n))
 	return out[:at+n], n <= len(array)-len(array)/leastSaved
 }

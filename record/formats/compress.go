@@ -40,7 +40,7 @@ func Compress(dst, src []byte, c millracev1.Compression) ([]byte, error) {
 			return dst, fault.New(fault.TooLarge, "a batch of %d bytes is too large to compress", len(src))
 		}
 		dst = grow(dst, n)
-		out := s2.Encode(dst[len(dst):len(dst)+n], src)
+		out := s2.Encode(dst[len(dst):len(dst)+n], src) //lint:ignore SA1019 the protocol and the stored format use S2
 		return dst[:len(dst)+len(out)], nil
 	case millracev1.Compression_COMPRESSION_ZSTD:
 		enc, err := zstdEncoder()
