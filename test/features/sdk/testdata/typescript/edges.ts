@@ -20,8 +20,8 @@ const stored = (await db.query("SELECT n FROM proxied ORDER BY _offset")).rows;
 assert.deepEqual(stored, [...records, ...records].map(({ n }) => ({ n })));
 
 // This shortens the five minutes for which fetch waits for a response.
-const dispatchers = Object.getOwnPropertySymbols(globalThis).filter((key) => key.description.startsWith("undici.globalDispatcher"));
-for (const key of dispatchers) globalThis[key] = new globalThis[key].constructor({ headersTimeout: 1 });
+const dispatcher = Symbol.for("undici.globalDispatcher.2");
+globalThis[dispatcher] = new globalThis[dispatcher].constructor({ headersTimeout: 1 });
 const sleep = (timeout: number): Promise<unknown> => new Client(url, { timeout }).execute("SELECT pg_sleep(3)");
 await Promise.all([assert.rejects(sleep(300_000), { code: "08006" }), sleep(900_000), sleep(2 ** 31), sleep(Infinity)]);
 await assert.rejects(new Client(url, { timeout: 900_000 }).query("SELECT * FROM absent"), { code: "42P01" });
