@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 	"uuid"
@@ -76,7 +75,7 @@ func (t *tableFiles) wrote(url string) bool {
 // maxSchemas bounds the parsed Avro schemas that are cached.
 const maxSchemas = 16
 
-// plainSchema parses an Avro schema without its logical types, so that partition values keep their stored form.
+// plainSchema parses an Avro schema without the conversions of its logical types, so that partition values keep their stored form.
 func (t *tableFiles) plainSchema(text string) (schema *avro.Schema, err error) {
 	if schema = t.schemas[text]; schema != nil {
 		return schema, nil
@@ -84,11 +83,9 @@ func (t *tableFiles) plainSchema(text string) (schema *avro.Schema, err error) {
 	if t.schemas == nil || len(t.schemas) == maxSchemas {
 		t.schemas = map[string]*avro.Schema{}
 	}
-	t.schemas[text], err = avro.Parse(logicalType.ReplaceAllString(text, `"ignoredType":`))
+	t.schemas[text], err = avro.Parse(text, avro.CustomType{AvroType: "int,long,string,bytes,fixed"})
 	return t.schemas[text], err
 }
-
-var logicalType = regexp.MustCompile(`"logicalType"\s*:`)
 
 // readAvro passes each record of a file to fn, together with the file's schema.
 func readAvro[T any](ctx context.Context, t *tableFiles, url string, fn func(item T, schema []byte) error) error {
@@ -102,8 +99,8 @@ func readAvro[T any](ctx context.Context, t *tableFiles, url string, fn func(ite
 	} else if err != nil {
 		return err
 	}
-	r, err := ocf.NewReader(bytes.NewReader(content), ocf.WithDecodeOpts(avro.SkipUnknown()), ocf.WithReaderSchemaFunc(func(r *ocf.Reader) (*avro.Schema, error) {
-		return t.plainSchema(string(r.Metadata()["avro.schema"]))
+	r, err := ocf.NewReader(bytes.NewReader(content), ocf.WithDecodeOpts(avro.SkipUnknown()), ocf.WithParseSchema(func(text string, _ ...avro.SchemaOpt) (*avro.Schema, error) {
+		return t.plainSchema(text)
 	}))
 	if err != nil {
 		return fault.Wrap(fault.Corrupted, err, "%s", url)
@@ -219,7 +216,7 @@ func writeAvro[T any](ctx context.Context, t *tableFiles, base, schema string, h
 	}
 	var out bytes.Buffer
 	// An uncompressed file would name no codec, and PyIceberg then assumes one that it does not support.
-	w, err := ocf.NewWriter(&out, plain, ocf.WithSchema(schema), ocf.WithMetadata(metadata), ocf.WithCodec(ocf.DeflateCodec(flate.BestSpeed)))
+	w, err := ocf.NewWriter(&out, plain, ocf.WithMetadata(metadata), ocf.WithCodec(ocf.DeflateCodec(flate.BestSpeed)))
 	if err != nil {
 		return "", 0, err
 	}
