@@ -92,7 +92,7 @@ var plantedMistakes = []plantedMistake{
 	{
 		name: "a source forgets its position when it moves", file: "service/sources/checkpoint.go",
 		from: "if split, err = strconv.Unquote(split); err == nil {", to: "if split, err = strconv.Unquote(split); err == nil && !MISTAKE {",
-		needs: []string{`^feed`, `^blackout`, `^feed`}, caught: []string{"rows", "queue"},
+		needs: []string{`^feed`, `^blackout`, `^feed`}, caught: []string{"rows", "queue", "changelog"},
 	},
 	{
 		name: "a changelog records an update as two insertions", file: "service/sources/changelogwriter.go",
