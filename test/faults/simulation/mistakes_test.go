@@ -5,6 +5,7 @@ import (
 	"iter"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -175,7 +176,7 @@ func allMistakes() (all []mistakes.Mistake) {
 
 func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, allMistakes()) }
 
-// TestDeliberateFaults runs workloads with each mistake until a check catches it. The same workload must pass without the mistake.
+// TestDeliberateFaults runs workloads with each mistake until a check that is meant for it catches it. The same workload must pass without the mistake.
 func TestDeliberateFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("rebuilds the server; run make faults")
@@ -191,11 +192,13 @@ func TestDeliberateFaults(t *testing.T) {
 					if clean := runIn(t.Context(), binary, w); clean.Check != "" {
 						t.Fatalf("%s fails without the mistake: %v\n%s", name, clean, keep(name, clean))
 					}
-					all[i].Judge(t, r.Check, fmt.Sprintf("%s: %v", name, r))
-					return
+					// Which check notices it first depends on the order of goroutines, so another one only ends this workload.
+					if t.Logf("%s: %v", name, r); slices.Contains(all[i].Caught, r.Check) {
+						return
+					}
 				}
 			}
-			t.Error("no workload caught it")
+			t.Errorf("no workload caught it by one of the checks %v", all[i].Caught)
 		})
 	}
 }
