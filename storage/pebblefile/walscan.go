@@ -61,6 +61,7 @@ type walScan struct {
 	trailer   bool
 
 	end     int64 // of the last record
+	intact  int64 // the end of the valid chunks that directly follow it, or end
 	next    pebble.SeqNum
 	partial []byte   // the first parts of a record
 	began   int64    // the offset of that record
@@ -73,7 +74,8 @@ type walScan struct {
 // walGap is a place at which a WAL lacks at least one record.
 type walGap struct {
 	offset  int64
-	records int // before it
+	intact  int64 // the end of the first record's valid chunks, or offset
+	records int   // before it
 }
 
 func (w *walScan) scan(f vfs.File) error {
@@ -152,6 +154,9 @@ func (w *walScan) add(c walChunk, end int64) {
 		return
 	}
 	if w.partial = append(w.partial, c.payload...); !c.last {
+		if !w.broken {
+			w.intact = end
+		}
 		return
 	}
 	batch := w.partial
@@ -167,9 +172,9 @@ func (w *walScan) add(c walChunk, end int64) {
 		return
 	}
 	if w.broken || w.next > 0 && header.SeqNum > w.next {
-		w.gaps = append(w.gaps, walGap{w.end, len(w.records)})
+		w.gaps = append(w.gaps, walGap{w.end, w.intact, len(w.records)})
 	}
-	w.records, w.end, w.next, w.broken = append(w.records, batch), end, header.SeqNum+pebble.SeqNum(header.Count), false
+	w.records, w.end, w.intact, w.next, w.broken = append(w.records, batch), end, end, header.SeqNum+pebble.SeqNum(header.Count), false
 }
 
 // result returns the records to replay, and the gaps in the part that was durable. The first other gap is the torn end of a write that was never
@@ -177,10 +182,11 @@ func (w *walScan) add(c walChunk, end int64) {
 func (w *walScan) result(closed bool) (records [][]byte, holes []walGap) {
 	gaps := w.gaps
 	if !w.trailer || w.durable > w.end+shortHeader {
-		gaps = append(gaps, walGap{w.end, len(w.records)})
+		gaps = append(gaps, walGap{w.end, w.intact, len(w.records)})
 	}
 	for i, gap := range gaps {
-		if !closed && w.durable <= gap.offset+shortHeader { // a trailer holds no data
+		// The fsync for one record can include the first chunks of the next, so these prove nothing about its rest. A trailer holds no data.
+		if !closed && w.durable <= gap.intact+shortHeader {
 			return w.records[:gap.records], gaps[:i]
 		}
 	}

@@ -46,3 +46,17 @@ func TestWrongCorrectionIsAHole(t *testing.T) {
 		t.Errorf("got %d records and holes at %v", len(got.Records), got.Holes)
 	}
 }
+
+// The fsync for the first record has included the first chunk of the second, whose rest was never written.
+func TestSyncedBeginningOfARecordIsNoHole(t *testing.T) {
+	s, name, want := openWAL(t, 2, walBlock*2/3)
+	for _, zeros := range []int{0, 1000} {
+		b := append(s.read(name)[:walBlock], make([]byte, zeros)...)
+		for durable, holes := range map[int64]int{walBlock: 0, walBlock + 100: 1} {
+			got, err := ReadWAL(vfs.NewMemFile(b), name, durable, false)
+			if s.check(err); len(got.Holes) != holes || !slices.EqualFunc(got.Records, want[:1], bytes.Equal) {
+				t.Errorf("with %d durable bytes: %d records, and holes at %v", durable, len(got.Records), got.Holes)
+			}
+		}
+	}
+}
