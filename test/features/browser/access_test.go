@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/test/kit/process"
 )
@@ -210,14 +211,15 @@ func (p *pagesTest) limitedRoles(t *testing.T, b *tab) {
 	b.follow("Cancel the job")
 	b.shows("The job was canceled")
 
-	// A page whose privilege is revoked says so once. Its denial is the first in the audit log.
+	// A page whose privilege is revoked says so once. No query has been denied before that; one that the page is running at that moment may be.
 	b.open("/cluster")
+	revoked := time.Now().Format(time.RFC3339Nano)
 	asRoot("REVOKE pg_monitor FROM watcher")
 	b.shows("Reload the page to try again")
 	b.expected("403")
 	process.Eventually(t, func() error {
-		denied, err := process.Query(root, "SELECT action, object FROM _audit WHERE role = 'watcher' AND outcome LIKE 'permission denied%'")
-		if len(denied) == 0 || slices.ContainsFunc(denied, func(row []string) bool { return row[0] == "SELECT" }) {
+		denied, err := process.Query(root, "SELECT action, object, at < '"+revoked+"' FROM _audit WHERE role = 'watcher' AND outcome LIKE 'permission denied%'")
+		if len(denied) == 0 || slices.ContainsFunc(denied, func(row []string) bool { return row[0] == "SELECT" && row[2] != "f" }) {
 			return fmt.Errorf("the denials are %q, %v", denied, err)
 		}
 		return nil
