@@ -7,10 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// confirmWait is how long a leader waits for the voters before it sends further heartbeats.
+const confirmWait = 20 * time.Millisecond
+
 // confirmLeadership returns nil once a majority of the voters has accepted a request that this leader sent after the call.
 //
 // VerifyLeader only serves to send the heartbeats. Its own verdict also counts non-voters, and responses to earlier requests, so a deposed
-// leader can pass it.
+// leader can pass it. A leader whose only follower is a non-voter passes it at once, so the calls are paced.
 func (c *Coordinator) confirmLeadership() error {
 	began, term := time.Now(), c.raft.CurrentTerm()
 	for {
@@ -20,7 +23,7 @@ func (c *Coordinator) confirmLeadership() error {
 		if c.raft.CurrentTerm() != term {
 			return raft.ErrLeadershipLost
 		}
-		if c.trans.acceptedBy(c.voterIDs(), string(c.id.node), term, began) {
+		if c.trans.awaitAcceptance(c.voterIDs(), string(c.id.node), term, began) {
 			return nil
 		}
 	}
@@ -38,6 +41,36 @@ func (t *raftTransport) noteAcceptance(id raft.ServerID, a acceptance) {
 	if !a.sent.Before(t.accepted[id].sent) {
 		t.accepted[id] = a
 	}
+	if t.nextAcceptance != nil {
+		close(t.nextAcceptance)
+		t.nextAcceptance = nil
+	}
+}
+
+// awaitAcceptance waits for at most confirmWait until acceptedBy holds, and reports whether it does.
+func (t *raftTransport) awaitAcceptance(voters []string, self string, term uint64, since time.Time) bool {
+	timeout := time.After(confirmWait)
+	for {
+		next := t.acceptanceSignal() // before the check, so that no acceptance is missed
+		if t.acceptedBy(voters, self, term, since) {
+			return true
+		}
+		select {
+		case <-next:
+		case <-timeout:
+			return false
+		}
+	}
+}
+
+// acceptanceSignal returns a channel that the next acceptance closes.
+func (t *raftTransport) acceptanceSignal() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.nextAcceptance == nil {
+		t.nextAcceptance = make(chan struct{})
+	}
+	return t.nextAcceptance
 }
 
 // acceptedBy reports whether a majority of the voters, counting self, has accepted a request of a term that was sent at or after a time.

@@ -31,7 +31,10 @@ type raftTransport struct {
 	closed   bool
 	open     map[*pipeline]struct{}
 	contacts map[raft.ServerID]chan struct{} // closed at the next sign of a follower, see resume.go
-	accepted map[raft.ServerID]acceptance    // see confirm.go
+
+	// See confirm.go.
+	accepted       map[raft.ServerID]acceptance
+	nextAcceptance chan struct{} // nil if nobody waits
 }
 
 func trackPipelines(t *raft.NetworkTransport, gate raftGate) *raftTransport {
