@@ -260,6 +260,11 @@ func (c *Coordinator) Remove(ctx context.Context, node ids.NodeID, force bool) (
 		if err == nil {
 			return false, nil
 		}
+		select {
+		case <-c.ended: // this node may be the removed one, and will not find a leader again
+			return false, fault.Wrap(fault.Unavailable, err, "this node is stopping, so the outcome of the removal is unknown").WithReason(ReasonOutcomeUnknown)
+		default:
+		}
 		return c.retryable(&internalv1.Command{Op: &internalv1.Command_RemoveMember{}}, err)
 	})
 	return loss, err
@@ -277,6 +282,9 @@ func (c *Coordinator) removeOnce(ctx context.Context, nameOrID string, force boo
 	resp, err := client.RemoveNode(ctx, &internalv1.RemoveMemberRequest{Node: nameOrID, Force: force})
 	if err != nil {
 		return "", remoteError(err)
+	}
+	if nameOrID == string(c.id.node) { // a removed node may never receive the entry
+		return resp.Result.GetNotice(), nil
 	}
 	return resp.Result.GetNotice(), c.states.waitDelivered(ctx, resp.Result.GetIndex())
 }
