@@ -149,7 +149,7 @@ func (s *Source) Fail(pos int, state, hint, format string, args ...any) error {
 	if hint != "" {
 		msg += "; " + hint
 	}
-	e := fault.SQL(kindOfState(state), state, "%s", msg).WithReason(reasonOfState(state))
+	e := fault.SQL(kindOfState(state), state, "%s", msg).WithReason(reasonOfState[state])
 	e.Place = &fault.Place{Message: strings.TrimSuffix(short, ","), Hint: hint, Char: s.Char(pos)}
 	return e
 }
@@ -176,22 +176,19 @@ func kindOfState(state string) fault.Kind {
 	return fault.Invalid
 }
 
-func reasonOfState(state string) string {
-	switch state {
-	case StateSyntax:
-		return "SYNTAX_ERROR"
-	case StateNoColumn:
-		return "UNKNOWN_COLUMN"
-	case StateNoRelation:
-		return "UNKNOWN_RELATION"
-	case StateNoFunction:
-		return "UNKNOWN_FUNCTION"
-	case StateGrouping:
-		return "GROUPING_ERROR"
-	case StateMismatch:
-		return "TYPE_MISMATCH"
-	}
-	return ""
+// The reasons of errors in statements.
+const (
+	reasonSyntax     = "SYNTAX_ERROR"
+	reasonNoColumn   = "UNKNOWN_COLUMN"
+	reasonNoRelation = "UNKNOWN_RELATION"
+	reasonNoFunction = "UNKNOWN_FUNCTION"
+	reasonGrouping   = "GROUPING_ERROR"
+	reasonMismatch   = "TYPE_MISMATCH"
+)
+
+var reasonOfState = map[string]string{
+	StateSyntax: reasonSyntax, StateNoColumn: reasonNoColumn, StateNoRelation: reasonNoRelation, StateNoFunction: reasonNoFunction,
+	StateGrouping: reasonGrouping, StateMismatch: reasonMismatch,
 }
 
 // LiteralError puts the position to an error of package record about a literal.
