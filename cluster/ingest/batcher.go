@@ -87,15 +87,27 @@ func (b *batcher) place(def *millracev1.Stream, records []*millracev1.Record, pa
 	defer release()
 	parts := map[ids.PartitionID][]*millracev1.Record{}
 	sticky := ids.PartitionID(b.spread.Add(1) % uint32(partitions)) // one request's keyless records stay together
-	for _, r := range records {
+	var keys []byte                                                 // the memory of all extracted keys
+	last, run := sticky, 0                                          // the records from run on all go to partition last
+	for i, r := range records {
 		p := sticky
 		if key, ok := extract(r.Value); ok {
-			r.Key = append([]byte(nil), key...)
+			start := len(keys)
+			keys = append(keys, key...)
+			if r.Key = keys[start:len(keys):len(keys)]; len(key) == 0 {
+				r.Key = nil
+			}
 			p = ring.Partition(r.Key, partitions)
 		} else if r.Key != nil && (!formats.HasKey(def) || tombstone(def, r.Value)) {
 			p = ring.Partition(r.Key, partitions)
 		}
-		parts[p] = append(parts[p], r)
+		if p != last && run < i {
+			parts[last], run = append(parts[last], records[run:i]...), i
+		}
+		last = p
+	}
+	if run < len(records) {
+		parts[last] = append(parts[last], records[run:]...)
 	}
 	return parts, nil
 }

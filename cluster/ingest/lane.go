@@ -54,6 +54,15 @@ type openBatch struct {
 	until time.Time         // when to stop resending
 }
 
+// reserve allocates at once the memory for as many of the records as the batch can hold.
+func (o *openBatch) reserve(records []*millracev1.Record) {
+	n, size := 0, 0
+	for ; n < len(records) && o.b.Bytes()+size+len(records[n].Key)+len(records[n].Value) <= batchBytes; n++ {
+		size += len(records[n].Key) + len(records[n].Value)
+	}
+	o.b.Grow(n, size)
+}
+
 func byNumber(a, b *openBatch) int { return cmp.Compare(a.number, b.number) }
 
 func (l *lane) add(ctx context.Context, p part) {
@@ -65,6 +74,7 @@ func (l *lane) add(ctx context.Context, p part) {
 			l.queue.enter()
 		}
 		o := l.open
+		o.reserve(records)
 		n := 0
 		for n < len(records) && (o.b.Bytes() == 0 || o.b.Bytes()+len(records[n].Key)+len(records[n].Value) <= batchBytes) {
 			if o.b.Add(records[n].Key, records[n].Key != nil, records[n].Value); len(p.def.PrimaryKey) > 0 {

@@ -2,6 +2,7 @@ package formats
 
 import (
 	"hash/crc32"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -45,6 +46,14 @@ func (b *BatchBuilder) Add(key []byte, hasKey bool, value []byte) {
 	b.buf = append(b.buf, tagRecordValue)
 	b.buf = protowire.AppendBytes(b.buf, value)
 	b.count++
+}
+
+// Grow makes room for further records with so many bytes in total.
+func (b *BatchBuilder) Grow(records, bytes int) {
+	const framing = 8 // of a record, unless it is large
+	if need := bytes + records*framing; cap(b.buf)-len(b.buf) < need {
+		b.buf = slices.Grow(b.buf, max(need, len(b.buf)))
+	}
 }
 
 // Bytes returns the size of Payload in bytes.

@@ -1,6 +1,8 @@
 package grpcserver
 
 import (
+	"slices"
+
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -9,9 +11,10 @@ import (
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
 )
 
-// appendCodec is protobuf with a fast path for large appends. Their payload is copied once, instead of into a zeroed gRPC buffer and then
+// appendCodec is protobuf with a fast path for large appends. Their payload or records are copied once, instead of into a zeroed gRPC buffer and then
 // again into the message. Other messages go to the codec of package partition.
 type appendCodec struct {
 	encoding.CodecV2
@@ -45,9 +48,10 @@ const (
 	fieldPayload = 8
 )
 
-// unmarshalAppend is like proto.Unmarshal, but the request's payload aliases b, and has the rest of b's capacity.
+// unmarshalAppend is like proto.Unmarshal, but the request's records and payload alias b. The payload has the rest of b's capacity.
 func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 	var rest, payload []byte // rest is a few hundred bytes
+	var records []*millracev1.Record
 	for at := b; len(at) > 0; {
 		n := fieldSize(at)
 		if n < 0 {
@@ -56,8 +60,13 @@ func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 		field := at[:n]
 		at = at[n:]
 		num, typ, tag := protowire.ConsumeTag(field)
-		if num == fieldRecords {
-			return proto.Unmarshal(b, req)
+		if num == fieldRecords && typ == protowire.BytesType {
+			encoded, _ := protowire.ConsumeBytes(field[tag:])
+			var ok bool
+			if records, ok = appendRecords(records, encoded); !ok {
+				return proto.Unmarshal(b, req)
+			}
+			continue
 		}
 		if num != fieldBatch || typ != protowire.BytesType {
 			rest = append(rest, field...)
@@ -85,7 +94,28 @@ func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 	if payload != nil {
 		req.Batch.Payload = payload
 	}
+	if records != nil {
+		req.Records = &millracev1.Records{Records: records}
+	}
 	return nil
+}
+
+// appendRecords appends the records of an encoded millrace.v1.Records, which alias it. It allocates them together.
+func appendRecords(dst []*millracev1.Record, encoded []byte) (_ []*millracev1.Record, ok bool) {
+	count, it := 0, formats.NewIter(encoded)
+	for it.Next() {
+		count++
+	}
+	if it.Err() != nil || count == 0 {
+		return nil, false
+	}
+	records, dst := make([]millracev1.Record, count), slices.Grow(dst, count)
+	for i, it := 0, formats.NewIter(encoded); it.Next(); i++ {
+		records[i].Key, _ = it.Key()
+		records[i].Value = it.Value()
+		dst = append(dst, &records[i])
+	}
+	return dst, true
 }
 
 // fieldSize returns the size of the first field in b, including its tag, or a negative number if b is malformed.

@@ -2,6 +2,7 @@ package grpcserver
 
 import (
 	"bytes"
+	"cmp"
 	"testing"
 
 	"google.golang.org/grpc/mem"
@@ -11,7 +12,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-// FuzzAppendCodec compares the codec with protobuf's: for any input, both fail or both return the same message.
+// FuzzAppendCodec compares the codec with protobuf's: for any input, both fail or both return the same known fields.
 func FuzzAppendCodec(f *testing.F) {
 	schema := uint32(3)
 	for _, m := range []*millracev1.AppendRequest{
@@ -19,7 +20,7 @@ func FuzzAppendCodec(f *testing.F) {
 		{RequestId: 7, Stream: "s", Batch: &millracev1.Batch{}},
 		{RequestId: 7, Stream: "s", SeenTick: 9, ChangedKeys: []uint64{1, 2}, Batch: &millracev1.Batch{
 			Partition: 3, Count: 2, Crc32C: 5, Payload: bytes.Repeat([]byte("x"), 5000), Schema: &schema}},
-		{Stream: "s", Records: &millracev1.Records{Records: []*millracev1.Record{{Key: []byte("k"), Value: []byte("v")}}}},
+		{Stream: "s", Records: &millracev1.Records{Records: []*millracev1.Record{{Key: []byte("k"), Value: []byte("v")}, {Key: []byte{}}, {}}}},
 	} {
 		b, err := proto.Marshal(m)
 		if err != nil {
@@ -32,7 +33,11 @@ func FuzzAppendCodec(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		want, got := &millracev1.AppendRequest{}, &millracev1.AppendRequest{}
-		werr, gerr := proto.Unmarshal(b, want), unmarshalAppend(bytes.Clone(b), got)
+		known := proto.UnmarshalOptions{DiscardUnknown: true}
+		werr, gerr := known.Unmarshal(b, want), unmarshalAppend(bytes.Clone(b), got)
+		if again, err := proto.Marshal(got); gerr == nil {
+			gerr = cmp.Or(err, known.Unmarshal(again, got))
+		}
 		if (werr == nil) != (gerr == nil) || werr == nil && !proto.Equal(want, got) {
 			t.Errorf("%v, %v\nfor       %v, %v", got, gerr, want, werr)
 		}
