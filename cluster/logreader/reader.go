@@ -211,6 +211,11 @@ func (r *partitionRead) run(ctx context.Context, req logRequest) error {
 	started := false
 	take := func(b *internalv1.RecordsResponse) error {
 		if !started {
+			if b.StartOffset > b.EndOffset {
+				if err := r.checkOffset(ctx, req); err != nil {
+					return err
+				}
+			}
 			// After this, a reconnect resumes at the next offset, however the read began.
 			started, req.FromEnd, req.FromTimeUs, req.Offset = true, false, 0, b.StartOffset
 		}
@@ -232,6 +237,22 @@ func (r *partitionRead) run(ctx context.Context, req logRequest) error {
 			return err
 		}
 	}
+}
+
+// checkOffset rejects a read from beyond the end of a partition, which would skip the records up to its offset.
+func (r *partitionRead) checkOffset(ctx context.Context, req logRequest) error {
+	// A former primary, or a new one that has not yet contacted the other replicas, knows an earlier end. A read from the end excludes the latter.
+	if err := r.reader.Applied.Sync(ctx); err != nil {
+		return err
+	}
+	atEnd := &internalv1.RecordsRequest{Stream: req.Stream, Partition: req.Partition, FromEnd: true}
+	return r.reader.records(ctx, atEnd, r.turn, func(b *internalv1.RecordsResponse) error {
+		if req.Offset <= b.EndOffset {
+			return nil
+		}
+		return fault.New(fault.Invalid, "partition %d of %q ends at offset %d, so offset %d is out of range; read from an offset up to its end",
+			req.number, r.def.Name, b.EndOffset, req.Offset).WithReason("OFFSET_OUT_OF_RANGE")
+	})
 }
 
 // Record returns the record at an offset of a stream's partition.

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/authz"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -63,7 +64,14 @@ func (s *Service) Execute(req *millracev1.ExecuteRequest, stream millracev1.Sql_
 	if err != nil {
 		return err
 	}
+	values, err := parameters(req.Parameters)
+	if err != nil {
+		return err
+	}
 	for i, st := range statements {
+		if len(values) > 0 {
+			st = compile.WithValues(st, values)
+		}
 		out := &executeOutput{stream: stream, statement: uint32(i)}
 		tag, err := sess.Do(stream.Context(), st, out)
 		if err != nil {

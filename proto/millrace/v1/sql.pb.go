@@ -22,10 +22,12 @@ const (
 )
 
 type ExecuteRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sql           string                 `protobuf:"bytes,1,opt,name=sql,proto3" json:"sql,omitempty"`
-	SeenTick      uint64                 `protobuf:"varint,2,opt,name=seen_tick,json=seenTick,proto3" json:"seen_tick,omitempty"`                                                          // what is read is never older than this
-	Settings      map[string]string      `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // min_tick, max_staleness, ...
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Sql      string                 `protobuf:"bytes,1,opt,name=sql,proto3" json:"sql,omitempty"`
+	SeenTick uint64                 `protobuf:"varint,2,opt,name=seen_tick,json=seenTick,proto3" json:"seen_tick,omitempty"`                                                          // what is read is never older than this
+	Settings map[string]string      `protobuf:"bytes,3,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // min_tick, max_staleness, ...
+	// The values of $1, $2 and so on, which all statements of sql share. Text is converted to the type that a statement needs, like a literal in quotes.
+	Parameters    []*Value `protobuf:"bytes,4,rep,name=parameters,proto3" json:"parameters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,6 +79,13 @@ func (x *ExecuteRequest) GetSeenTick() uint64 {
 func (x *ExecuteRequest) GetSettings() map[string]string {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *ExecuteRequest) GetParameters() []*Value {
+	if x != nil {
+		return x.Parameters
 	}
 	return nil
 }
@@ -743,11 +752,14 @@ var File_millrace_v1_sql_proto protoreflect.FileDescriptor
 
 const file_millrace_v1_sql_proto_rawDesc = "" +
 	"\n" +
-	"\x15millrace/v1/sql.proto\x12\vmillrace.v1\x1a\x18millrace/v1/ingest.proto\"\xc3\x01\n" +
+	"\x15millrace/v1/sql.proto\x12\vmillrace.v1\x1a\x18millrace/v1/ingest.proto\"\xf7\x01\n" +
 	"\x0eExecuteRequest\x12\x10\n" +
 	"\x03sql\x18\x01 \x01(\tR\x03sql\x12\x1b\n" +
 	"\tseen_tick\x18\x02 \x01(\x04R\bseenTick\x12E\n" +
-	"\bsettings\x18\x03 \x03(\v2).millrace.v1.ExecuteRequest.SettingsEntryR\bsettings\x1a;\n" +
+	"\bsettings\x18\x03 \x03(\v2).millrace.v1.ExecuteRequest.SettingsEntryR\bsettings\x122\n" +
+	"\n" +
+	"parameters\x18\x04 \x03(\v2\x12.millrace.v1.ValueR\n" +
+	"parameters\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x01\n" +
@@ -828,25 +840,26 @@ var file_millrace_v1_sql_proto_goTypes = []any{
 }
 var file_millrace_v1_sql_proto_depIdxs = []int32{
 	10, // 0: millrace.v1.ExecuteRequest.settings:type_name -> millrace.v1.ExecuteRequest.SettingsEntry
-	2,  // 1: millrace.v1.ExecuteResponse.schema:type_name -> millrace.v1.RowSchema
-	3,  // 2: millrace.v1.ExecuteResponse.rows:type_name -> millrace.v1.Rows
-	6,  // 3: millrace.v1.ExecuteResponse.complete:type_name -> millrace.v1.Complete
-	12, // 4: millrace.v1.RowSchema.columns:type_name -> millrace.v1.Column
-	4,  // 5: millrace.v1.Rows.rows:type_name -> millrace.v1.Row
-	5,  // 6: millrace.v1.Row.values:type_name -> millrace.v1.Value
-	11, // 7: millrace.v1.Complete.settings:type_name -> millrace.v1.Complete.SettingsEntry
-	2,  // 8: millrace.v1.SubscribeResponse.schema:type_name -> millrace.v1.RowSchema
-	9,  // 9: millrace.v1.SubscribeResponse.rows:type_name -> millrace.v1.WeightedRow
-	4,  // 10: millrace.v1.WeightedRow.row:type_name -> millrace.v1.Row
-	0,  // 11: millrace.v1.Sql.Execute:input_type -> millrace.v1.ExecuteRequest
-	7,  // 12: millrace.v1.Sql.Subscribe:input_type -> millrace.v1.SubscribeRequest
-	1,  // 13: millrace.v1.Sql.Execute:output_type -> millrace.v1.ExecuteResponse
-	8,  // 14: millrace.v1.Sql.Subscribe:output_type -> millrace.v1.SubscribeResponse
-	13, // [13:15] is the sub-list for method output_type
-	11, // [11:13] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 1: millrace.v1.ExecuteRequest.parameters:type_name -> millrace.v1.Value
+	2,  // 2: millrace.v1.ExecuteResponse.schema:type_name -> millrace.v1.RowSchema
+	3,  // 3: millrace.v1.ExecuteResponse.rows:type_name -> millrace.v1.Rows
+	6,  // 4: millrace.v1.ExecuteResponse.complete:type_name -> millrace.v1.Complete
+	12, // 5: millrace.v1.RowSchema.columns:type_name -> millrace.v1.Column
+	4,  // 6: millrace.v1.Rows.rows:type_name -> millrace.v1.Row
+	5,  // 7: millrace.v1.Row.values:type_name -> millrace.v1.Value
+	11, // 8: millrace.v1.Complete.settings:type_name -> millrace.v1.Complete.SettingsEntry
+	2,  // 9: millrace.v1.SubscribeResponse.schema:type_name -> millrace.v1.RowSchema
+	9,  // 10: millrace.v1.SubscribeResponse.rows:type_name -> millrace.v1.WeightedRow
+	4,  // 11: millrace.v1.WeightedRow.row:type_name -> millrace.v1.Row
+	0,  // 12: millrace.v1.Sql.Execute:input_type -> millrace.v1.ExecuteRequest
+	7,  // 13: millrace.v1.Sql.Subscribe:input_type -> millrace.v1.SubscribeRequest
+	1,  // 14: millrace.v1.Sql.Execute:output_type -> millrace.v1.ExecuteResponse
+	8,  // 15: millrace.v1.Sql.Subscribe:output_type -> millrace.v1.SubscribeResponse
+	14, // [14:16] is the sub-list for method output_type
+	12, // [12:14] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_millrace_v1_sql_proto_init() }
