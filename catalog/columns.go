@@ -110,9 +110,12 @@ func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.Alt
 		}
 		if c.Reading != nil {
 			e.changed, next.Reading = true, proto.CloneOf(c.Reading)
-			if record.ReadsExactly(c.Reading) {
+			if record.ReadsExactly(c.Reading) && !c.Reading.ProtobufDefaults {
 				next.Reading = nil
 			}
+		}
+		if c.Message != "" {
+			e.changed, next.DescriptorSet, next.Message = true, c.DescriptorSet, c.Message
 		}
 		allowAltitudes(cmd, next.Reading, next.Columns)
 		// In a table, an UPDATE of another column would change an old REAL but not the indexes over it.
@@ -130,6 +133,9 @@ func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.Alt
 	}
 	if !e.changed {
 		next = old
+	} else if c.Subject != "" {
+		next.Avro = cmp.Or(next.Avro, &millracev1.Avro{})
+		next.Avro.Subject = c.Subject
 	}
 	return withOptions(next, cmd.Tick, c.Changes)
 }

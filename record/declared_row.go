@@ -125,6 +125,36 @@ func cutFieldType(f Field, text string, depth int) (Field, string, bool) {
 	return f, text, f.Type.Layout() != LayoutNone
 }
 
+// Extends reports whether both are rows, and d differs from old only by further fields at the end of it, or of the rows within it.
+func (d Declared) Extends(old Declared) bool {
+	return d.Kind == DeclaredRow && old.Kind == DeclaredRow && len(d.Fields) >= len(old.Fields) && d.String() != old.String() &&
+		slices.EqualFunc(d.Fields[:len(old.Fields)], old.Fields, func(is, was Field) bool {
+			return is.Name == was.Name && is.Type == was.Type && (is.TypeName() == was.TypeName() || is.Declared.Extends(was.Declared))
+		})
+}
+
+// Reshape converts a row, or an array of rows, from a type that d Extends or that extends d. Further fields are NULL, or are dropped.
+func (d Declared) Reshape(v Value) Value {
+	switch {
+	case v.Null || d.Kind != DeclaredRow:
+	case v.Type.IsArray():
+		from, to := ElementsOf(v.Type, v.Bytes), NewColumn(Row, 0)
+		for i := range from.N {
+			to.AppendValue(d.Reshape(from.Value(i)))
+		}
+		v.Bytes = AppendReshaped(nil, v.Bytes, &to)
+	default:
+		from, to := FieldsOf(v.Bytes), make([]Value, len(d.Fields))
+		for i, f := range d.Fields {
+			if to[i] = (Value{Type: f.Type, Null: true}); i < len(from) {
+				to[i] = f.Declared.Reshape(from[i])
+			}
+		}
+		v.Bytes = AppendRowValue(nil, to)
+	}
+	return v
+}
+
 // fitRow fits each field. A row whose fields have other types is fault.Internal: who makes the row casts them.
 func (d Declared) fitRow(buf []byte, v *Value, exact bool) ([]byte, error) {
 	fields, err := RowFields(nil, v.Bytes)

@@ -147,6 +147,9 @@ func isZero(s string) bool {
 
 // CheckText returns an error unless s is UTF-8 without NUL, which is all that PostgreSQL's text can hold.
 func CheckText(s []byte) error {
+	if len(s) <= 32 && isPlainASCII(s) { // for most values, the two calls below cost more than their work
+		return nil
+	}
 	if !utf8.Valid(s) {
 		return fault.SQL(fault.Invalid, "22021", "invalid byte sequence for encoding \"UTF8\"")
 	}
@@ -154,6 +157,15 @@ func CheckText(s []byte) error {
 		return fault.SQL(fault.Invalid, "22021", "invalid byte sequence for encoding \"UTF8\": 0x00")
 	}
 	return nil
+}
+
+// isPlainASCII reports whether s is ASCII without a zero byte.
+func isPlainASCII(s []byte) bool {
+	var all byte
+	for _, c := range s {
+		all |= c | (c - 1)
+	}
+	return all < utf8.RuneSelf
 }
 
 // appendByteaText appends the bytes that s stands for in PostgreSQL's hex format (\x...) or its older escape format.

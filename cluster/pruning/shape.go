@@ -81,6 +81,9 @@ func (h *Shape) signature(n uint32) uint64 {
 		}
 	}
 	def.Schemas = def.Schemas[:n]
+	if first := def.Schemas[0]; first.Message != "" { // as before the message was first changed
+		def.DescriptorSet, def.Message, first.DescriptorSet, first.Message = first.DescriptorSet, first.Message, nil, ""
+	}
 	if def.Log == 0 { // a stream over another one's log decodes all batches with its current columns
 		def.Columns = slices.DeleteFunc(slices.Clone(def.Columns), func(c *millracev1.Column) bool { return c.Name != def.Key && c.Name != def.WatermarkColumn })
 		def.Schema, def.Checks, def.Reading = 0, nil, nil

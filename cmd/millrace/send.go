@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,14 +54,19 @@ func (s *sending) start(ctx context.Context, addr target, paths []string) error 
 	if err != nil {
 		return err
 	}
-	if err := o.validate(); err != nil {
+	if err := cmp.Or(o.validate(), o.proto.validate()); err != nil {
 		return err
 	}
 	defer s.closeInputs()
-	if o.generate.what == "" {
-		if err := s.openInputs(paths); err != nil {
-			return err
-		}
+	switch {
+	case o.generate.what != "":
+	case o.proto.delimited:
+		err = s.openDelimited(paths)
+	default:
+		err = s.openInputs(paths)
+	}
+	if err != nil {
+		return err
 	}
 	cl, err := connect(ctx, addr)
 	if err != nil {
@@ -91,6 +98,9 @@ func (s *sending) start(ctx context.Context, addr target, paths []string) error 
 	}
 	defer s.verifier.close()
 	switch {
+	case o.proto.delimited:
+		s.src = &delimitedSource{in: bufio.NewReader(s.pipe), maxBytes: info.MaxRecordBytes}
+		return s.run(ctx)
 	case table != nil:
 		s.reader, err = table.NewReader(whole, info.Stream)
 	case s.readsPipe():

@@ -21,6 +21,11 @@ const (
 
 // findStream describes the stream, and creates it if --create allows that. The table is nil unless this run created the stream.
 func (s *sending) findStream(ctx context.Context, cl *client.Client, load fileload.Options) (client.StreamInfo, *fileload.Table, error) {
+	if s.o.proto.file != "" {
+		if err := s.applyProto(ctx, cl); err != nil {
+			return client.StreamInfo{}, nil, err
+		}
+	}
 	info, err := cl.Stream(ctx, s.stream)
 	missing := fault.KindOf(err) == fault.NotFound && len(s.files) > 0
 	switch {

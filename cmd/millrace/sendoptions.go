@@ -25,6 +25,7 @@ type sendOptions struct {
 	skip          int
 	file          fileload.Settings
 	generate      generateOptions
+	proto         protoOptions
 }
 
 func (a *app) sendCommand() *cobra.Command {
@@ -47,6 +48,9 @@ comma, semicolon, tab or |. Text that is not UTF-8 needs a byte order mark or --
 If a value for an existing stream is ambiguous, such as the date 01/02/2025, and no other value
 decides it, the command fails and names the flag that resolves the ambiguity.
 
+With --proto, the columns of a new stream come from a .proto file instead. Input in the formats
+above is converted to protobuf. With --delimited, the input is one file of binary messages.
+
 A malformed line is reported and skipped. A well-formed record that does not match the stream's
 columns is appended as a dead letter, which queries do not see (see millrace read --dead). The
 command reports dead letters too; --dead changes how they are handled.
@@ -61,6 +65,7 @@ the stream's columns are sent.`,
 		Example: `  millrace send orders orders.csv --create
   millrace send trips 2025/ 2026/ --create
   millrace send budget budget.xlsx --sheet Q3 --create
+  millrace send trips trips.bin --proto trip.proto --key rider.id --delimited
   millrace send bids bids.jsonl
   millrace send bids bids.csv.gz
   tail -F app.log.json | millrace send logs - --rate 1000
@@ -79,6 +84,7 @@ the stream's columns are sent.`,
 	f := c.Flags()
 	f.BoolVar(&o.create, "create", false, "create the stream if it does not exist, with columns inferred from the input")
 	o.registerFileFlags(f)
+	o.proto.register(f)
 	f.StringVar(&o.dead, "dead", deadReport, "handling of records that cannot be decoded: report (append them, exit with 1), accept (append them, exit with 0) or reject (skip them)")
 	f.Float64Var(&o.rate, "rate", 0, "maximum number of records per second, evenly paced")
 	f.BoolVar(&o.asJSON, "json", false, "print JSON objects: progress on stderr every 100 ms, and the result on stdout")

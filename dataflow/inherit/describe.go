@@ -152,7 +152,9 @@ func (n *node) scan(v *View) {
 			name = was
 		}
 		n.cols = append(n.cols, opaque(n.op.Schema[i].Type, object, name))
-		if was, ok := in.Converted[scan.Columns[i]]; ok {
+		if was, ok := in.Converted[scan.Columns[i]]; ok && was.Type.Elem() == record.Row {
+			n.cols[i].shorter, n.cols[i].shorterFields = opaque(was.Type, object, was.Name), was.Declared.Fields
+		} else if ok {
 			n.cols[i].convertedFrom(opaque(was.Type, object, was.Name))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 )
 
 // match says which old operator's state a new operator can use.
@@ -212,8 +213,8 @@ func (m *matcher) pairKeys(n *node, found *match) (placement, bool) {
 			found.changed = true
 			continue
 		}
-		// Windows of another size would be merged with the old ones that happen to begin at the same time.
-		if !m.Continue || !a.AppendOnly || key.typ.IsInstant() || key.typ != old.cols[k].typ || m.oldColumnByName(n, k, old) != k {
+		// Windows of another size would be merged with the old ones that happen to begin at the same time. A STRUCT may have other fields.
+		if !m.Continue || !a.AppendOnly || key.typ.IsInstant() || key.typ.Elem() == record.Row || key.typ != old.cols[k].typ || m.oldColumnByName(n, k, old) != k {
 			return place, false
 		}
 		if at := indexOf(place.keys, key); at >= 0 {
@@ -237,6 +238,8 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 		g, from := &found.aggregates[i], m.sourceOf(n, i, found.old)
 		found.aggs = append(found.aggs, from)
 		switch {
+		case from >= 0 && n.states[i] != found.old.states[from] && n.cols[len(a.Keys)+i].typ.Elem() == record.Row: // it may have other fields
+			return false
 		case from >= 0:
 			g.Cohort, g.NullUntilRow = was[from].Cohort, was[from].NullUntilRow
 			found.changed = found.changed || n.states[i] != found.old.states[from]

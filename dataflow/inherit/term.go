@@ -31,6 +31,10 @@ type term struct {
 	delays     bool // it is the condition of an EmitFinal or a Retain, which decides only when a row is visible
 
 	was *term // of a converted column of a stream: the column with its old type
+
+	// Of a STRUCT that has gained fields: the same value without them, and the fields that it had.
+	shorter       *term
+	shorterFields record.Schema
 }
 
 // castOf returns the term for the cast of another one.
@@ -84,6 +88,15 @@ func termOf(e *plan.Expr, columns []*term, locale *record.Locale) *term {
 		t.args = append(t.args, termOf(&e.Args[i], columns, node.Locale))
 	}
 	t.id = digest(&node, t.args)
+	// A field that a STRUCT has always had is the same value as before, unless it is a STRUCT that may have gained fields itself.
+	if e.Kind == plan.ExprField && e.Col < len(t.args[0].shorterFields) {
+		row := t.args[0]
+		before := termOf(&plan.Expr{Kind: e.Kind, Type: e.Type, Col: e.Col, Locale: node.Locale, Args: []plan.Expr{columnExpr(0, row.typ)}}, []*term{row.shorter}, nil)
+		if e.Type.Elem() != record.Row {
+			return before
+		}
+		t.shorter, t.shorterFields = before, row.shorterFields[e.Col].Declared.Fields
+	}
 	return t
 }
 

@@ -4520,8 +4520,12 @@ type AlterColumns struct {
 	// Views that read the relation but none of the columns that are dropped or renamed, as whoever proposes this has found out from their texts.
 	Unaffected []*ViewText `protobuf:"bytes,7,rep,name=unaffected,proto3" json:"unaffected,omitempty"`
 	// Conditions of unique indexes over columns that become others, by the indexes' names.
-	Conditions    []*v1.Check `protobuf:"bytes,8,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	Retyping      *Retyping   `protobuf:"bytes,195,opt,name=retyping,proto3" json:"retyping,omitempty"` // set if a column gets another declaration
+	Conditions []*v1.Check `protobuf:"bytes,8,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	// The protobuf message of the records that come; empty: as before.
+	DescriptorSet []byte    `protobuf:"bytes,9,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"`
+	Message       string    `protobuf:"bytes,10,opt,name=message,proto3" json:"message,omitempty"`
+	Subject       string    `protobuf:"bytes,11,opt,name=subject,proto3" json:"subject,omitempty"`    // of a protobuf stream or table; empty: as before
+	Retyping      *Retyping `protobuf:"bytes,195,opt,name=retyping,proto3" json:"retyping,omitempty"` // set if a column gets another declaration
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4610,6 +4614,27 @@ func (x *AlterColumns) GetConditions() []*v1.Check {
 		return x.Conditions
 	}
 	return nil
+}
+
+func (x *AlterColumns) GetDescriptorSet() []byte {
+	if x != nil {
+		return x.DescriptorSet
+	}
+	return nil
+}
+
+func (x *AlterColumns) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *AlterColumns) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
 }
 
 func (x *AlterColumns) GetRetyping() *Retyping {
@@ -9775,7 +9800,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acomment\x18\x04 \x01(\tR\acomment\x12\x1e\n" +
 	"\n" +
 	"constraint\x18\x05 \x01(\bR\n" +
-	"constraint\"\xd5\x03\n" +
+	"constraint\"\xb0\x04\n" +
 	"\fAlterColumns\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x04kind\x18\x02 \x01(\x0e2 .millrace.internal.v1.ObjectKindR\x04kind\x12\x1b\n" +
@@ -9788,7 +9813,11 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"unaffected\x122\n" +
 	"\n" +
 	"conditions\x18\b \x03(\v2\x12.millrace.v1.CheckR\n" +
-	"conditions\x12;\n" +
+	"conditions\x12%\n" +
+	"\x0edescriptor_set\x18\t \x01(\fR\rdescriptorSet\x12\x18\n" +
+	"\amessage\x18\n" +
+	" \x01(\tR\amessage\x12\x18\n" +
+	"\asubject\x18\v \x01(\tR\asubject\x12;\n" +
 	"\bretyping\x18\xc3\x01 \x01(\v2\x1e.millrace.internal.v1.RetypingR\bretyping\"\x8a\x02\n" +
 	"\bRetyping\x129\n" +
 	"\x05views\x18\x01 \x03(\v2#.millrace.internal.v1.Retyping.ViewR\x05views\x12\x1f\n" +

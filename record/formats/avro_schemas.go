@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/record/avro"
 )
 
-// An Avro record names its writer schema by an ID of the schema registry. Decoding never asks the registry, whose content changes: it uses
+// An Avro or protobuf record names its writer schema by an ID of the schema registry. Decoding never asks the registry, whose content changes: it uses
 // the copies that are pinned in the stream's definition (millracev1.Avro). The first reader that meets an ID has it pinned through Raft, either
 // as a schema or, if it is not registered, as a gap up to a tick. No record is read before that, so all readers agree on it at all times.
 
@@ -56,6 +56,56 @@ func AvroCovers(a *millracev1.Avro, id uint32, tick ids.Tick) bool {
 // AvroPending is the error of a reader that has to wait until a schema is pinned.
 func AvroPending(stream string, id uint32) error {
 	return fault.New(fault.Unavailable, "schema %d of stream %q has not been fetched from the schema registry yet; retry", id, stream).WithReason(ReasonNewSchema)
+}
+
+// UsesRegistry reports whether the records of a stream name schemas of the cluster's registry.
+func UsesRegistry(s *millracev1.Stream) bool {
+	return s.Format == Avro || s.Format == Protobuf && s.Reading.GetProtobufRegistry()
+}
+
+// pinnedSchemas is what one decoder knows of a stream's pinned schemas.
+type pinnedSchemas struct {
+	stream  *millracev1.Stream
+	current *millracev1.Avro // the stream's, or newer ones
+	tick    ids.Tick         // of the current record; 0: it is about to be appended
+}
+
+// pinsOf returns nil unless the stream UsesRegistry.
+func pinsOf(s *millracev1.Stream) *pinnedSchemas {
+	if !UsesRegistry(s) {
+		return nil
+	}
+	return &pinnedSchemas{stream: s, current: s.Avro}
+}
+
+// prepare makes sure that the pins cover the next record. Its error concerns the reader, and does not make the record a dead letter.
+func (p *pinnedSchemas) prepare(value []byte, tick ids.Tick, source AvroSource) error {
+	p.tick = tick
+	id, ok := AvroID(value)
+	if !ok || AvroCovers(p.current, id, tick) {
+		return nil
+	}
+	if source == nil {
+		return AvroPending(p.stream.Name, id)
+	}
+	pins, err := source(p.stream.Id, id, tick)
+	if err == nil {
+		p.current = pins
+	}
+	return err
+}
+
+// inForce reports whether a schema was registered before the current record was first read.
+func (p *pinnedSchemas) inForce(s *millracev1.AvroSchema) bool {
+	return p.tick == 0 || p.tick > ids.Tick(s.AfterTick)
+}
+
+// unknown is the error for a record whose schema is not pinned, or not inForce.
+func (p *pinnedSchemas) unknown(id uint32) error {
+	if p.current.GetFull() && PinnedAvro(p.current, id) == nil {
+		return fault.SQL(fault.Invalid, "54000", "schema %d exceeds the size limit for the schemas of one stream; create another stream", id)
+	}
+	return fault.SQL(fault.Invalid, "22P03", "schema %d was not in the cluster's schema registry when the record was first read", id)
 }
 
 // parsePinned parses the pinned schema with an ID.

@@ -24,6 +24,8 @@ func HoldsAll(from, to record.Field) bool {
 		return integer && (!to.Declared.Narrows() || to.Declared.Scale >= 0 && int(to.Declared.Size-to.Declared.Scale) >= digits)
 	case record.Double:
 		return integer && (digits <= 5 || digits <= 10 && !to.Declared.Narrows())
+	case record.Row, record.ArrayOf(record.Row):
+		return from.Type == to.Type && to.Declared.Extends(from.Declared)
 	case record.Timestamp:
 		return from.Type == record.Date
 	case record.Text:
@@ -40,9 +42,15 @@ type Conversion struct {
 	text     []byte
 }
 
+// SameValues reports whether two versions of a column represent their values in the same way.
+func SameValues(a, b *millracev1.Column) bool {
+	t, _ := record.ParseType(a.Type)
+	return a.Type == b.Type && (t.Elem() != record.Row || a.Declared == b.Declared)
+}
+
 // conversionOf returns nil if two versions of a column have the same type.
 func conversionOf(s *millracev1.Stream, from, to *millracev1.Column, narrows bool) *Conversion {
-	if from.Type == to.Type {
+	if SameValues(from, to) {
 		return nil
 	}
 	field := func(c *millracev1.Column) record.Field {
@@ -70,6 +78,9 @@ func (c *Conversion) convert(from *record.Column, i int) (_ record.Value, ok boo
 	null := record.Value{Type: c.to.Type, Null: true}
 	if from.Null(i) {
 		return null, true
+	}
+	if c.to.Type.Elem() == record.Row {
+		return c.to.Declared.Reshape(from.Value(i)), true
 	}
 	c.text = record.AppendText(c.text[:0], from, i)
 	if c.to.Type == record.BigInt && c.from.Type == record.Numeric && bytes.IndexByte(c.text, '.') >= 0 {

@@ -35,7 +35,7 @@ type Decoder struct {
 	// asked for, and may be set to resume in the middle of a log.
 	MaxEventTime int64
 	HasEventTime bool
-	// AvroSource supplies Avro schemas that the stream's definition lacks. Without it, Decode fails at a record that needs one.
+	// AvroSource supplies the registry's schemas that the stream's definition lacks. Without it, Decode fails at a record that needs one.
 	AvroSource AvroSource
 	// Layouts, unless it is nil, receives those of the rows that Decode appends. The caller empties it together with the output.
 	Layouts *RowLayouts
@@ -44,10 +44,10 @@ type Decoder struct {
 	out    []outColumn
 	values []record.Value // of the current record, one for each declared column
 	format recordFormat
-	avro   *avroFormat // format, if that is Avro
-	runs   bool        // see allowsRuns
-	layout *rowLayout  // of the binary rows that it reads directly; set at the first such batch
-	source *sourceRows // for the last batch with the binary rows of a source
+	pins   *pinnedSchemas // of format; nil if its records name no schemas
+	runs   bool           // see allowsRuns
+	layout *rowLayout     // of the binary rows that it reads directly; set at the first such batch
+	source *sourceRows    // for the last batch with the binary rows of a source
 
 	inherited inheritedTime
 
@@ -210,7 +210,12 @@ func newDecoder(s *millracev1.Stream, columns []string, others schemas) (*Decode
 		cols = slices.Concat(cols[:c.column], cols[c.column+1:])
 	}
 	d.format, err = newFormat(s, cols)
-	d.avro, _ = d.format.(*avroFormat)
+	switch f := d.format.(type) {
+	case *avroFormat:
+		d.pins = f.pins
+	case *protobufFormat:
+		d.pins = f.pins
+	}
 	d.runs = d.allowsRuns()
 	return d, err
 }
@@ -320,8 +325,8 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 		return it.err
 	}
 	for offset := m.BaseOffset; it.Next(); offset++ {
-		if d.avro != nil {
-			if err := d.avro.prepare(it.value, m.Tick, d.AvroSource); err != nil {
+		if d.pins != nil {
+			if err := d.pins.prepare(it.value, m.Tick, d.AvroSource); err != nil {
 				return err
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -19,9 +18,7 @@ const maxAvroWriters = 256
 
 // avroFormat reads Avro records by way of JSON, so that values convert to columns by the same rules in both formats.
 type avroFormat struct {
-	stream   *millracev1.Stream
-	pins     *millracev1.Avro // the stream's, or newer ones
-	tick     ids.Tick         // of the current record; 0: it is about to be appended
+	pins     *pinnedSchemas
 	readerID uint32
 	reader   *avro.Type
 	target   *avro.Target
@@ -35,14 +32,14 @@ type avroWriter struct {
 	err     error // why the schema is unusable
 	decoder *avro.Decoder
 	prefix  []byte // opens an object around a value that is not a record
-	after   ids.Tick
+	pinned  *millracev1.AvroSchema
 }
 
 func newAvroFormat(s *millracev1.Stream, cols []declared, r *record.Reading) (recordFormat, error) {
 	if r == nil {
 		return nil, fault.New(fault.Invalid, "stream %q: format avro needs reading = %d or higher", s.Name, record.ReadingLenient)
 	}
-	f := &avroFormat{stream: s, pins: s.Avro, readerID: s.Reading.AvroReader, writers: map[uint32]*avroWriter{}, json: newJSONFormat(cols, r)}
+	f := &avroFormat{pins: pinsOf(s), readerID: s.Reading.AvroReader, writers: map[uint32]*avroWriter{}, json: newJSONFormat(cols, r)}
 	// All columns are targets, whichever are needed: every reader must agree on which records are valid.
 	fields := make(record.Schema, len(cols))
 	for i := range cols {
@@ -79,23 +76,6 @@ func avroTarget(f record.Field) *avro.Target {
 	return t
 }
 
-// prepare makes sure that the pins cover the next record. Its error concerns the reader, and does not make the record a dead letter.
-func (f *avroFormat) prepare(value []byte, tick ids.Tick, source AvroSource) error {
-	f.tick = tick
-	id, ok := AvroID(value)
-	if !ok || AvroCovers(f.pins, id, tick) {
-		return nil
-	}
-	if source == nil {
-		return AvroPending(f.stream.Name, id)
-	}
-	pins, err := source(f.stream.Id, id, tick)
-	if err == nil {
-		f.pins = pins
-	}
-	return err
-}
-
 func (f *avroFormat) read(value []byte, out []record.Value) error {
 	id, ok := AvroID(value)
 	if !ok {
@@ -103,10 +83,8 @@ func (f *avroFormat) read(value []byte, out []record.Value) error {
 	}
 	w := f.writer(id)
 	switch {
-	case w == nil && f.pins.GetFull():
-		return fault.SQL(fault.Invalid, "54000", "schema %d exceeds the size limit for the schemas of one stream; create another stream", id)
-	case w == nil, f.tick != 0 && f.tick <= w.after:
-		return fault.SQL(fault.Invalid, "22P03", "schema %d was not in the cluster's schema registry when the record was first read", id)
+	case w == nil || !f.pins.inForce(w.pinned):
+		return f.pins.unknown(id)
 	case w.err != nil:
 		return w.err
 	}
@@ -128,16 +106,16 @@ func (f *avroFormat) writer(id uint32) *avroWriter {
 	if w := f.writers[id]; w != nil {
 		return w
 	}
-	pinned := PinnedAvro(f.pins, id)
+	pinned := PinnedAvro(f.pins.current, id)
 	if pinned == nil {
 		return nil
 	}
 	if len(f.writers) >= maxAvroWriters {
 		clear(f.writers)
 	}
-	w := &avroWriter{after: ids.Tick(pinned.AfterTick)}
+	w := &avroWriter{pinned: pinned}
 	f.writers[id] = w
-	t, err := parsePinned(f.pins, id)
+	t, err := parsePinned(f.pins.current, id)
 	if w.err = err; err != nil {
 		return w
 	}

@@ -205,7 +205,7 @@ func FuzzDecodeProtobuf(f *testing.F) {
 	}
 	s := stream(Protobuf, "a bigint", "b bigint", "c double precision", "d bigint", "e boolean", "f bytea", "g bigint", "h bigint", "i bytea", "n jsonb", "l jsonb")
 	s.DescriptorSet, s.Message = prototest.Compile(f, fuzzProto), "test.M"
-	m, err := newProtobufMessage(s)
+	m, err := newTestMessage(s)
 	if err != nil {
 		f.Fatal(err)
 	}

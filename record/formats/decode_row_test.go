@@ -39,13 +39,13 @@ func TestRowJSON(t *testing.T) {
 	}
 }
 
-// A message of protobuf is no row: the definition is refused, and says so.
+// Only a message of protobuf can be a row.
 func TestRowProtobuf(t *testing.T) {
 	set := prototest.Compile(t, `syntax = "proto3"; package test; message M { Inner r = 1; string s = 2; } message Inner { int64 a = 1; }`)
-	for _, name := range []string{"r", "s"} {
+	for name, fits := range map[string]bool{"r": true, "s": false} {
 		s := &millracev1.Stream{Name: "s", Format: Protobuf, DescriptorSet: set, Message: "test.M",
 			Columns: []*millracev1.Column{{Name: name, Type: "record", Declared: "struct<a bigint>"}}}
-		if _, err := NewDecoder(s, nil); fault.KindOf(err) != fault.Invalid || !strings.Contains(err.Error(), "of type record does not match the field of type") {
+		if _, err := NewDecoder(s, nil); (err == nil) != fits || !fits && !strings.Contains(err.Error(), "does not match field test.M.s") {
 			t.Errorf("column %s: %v", name, err)
 		}
 	}

@@ -10,6 +10,10 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protodesc"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -134,7 +138,7 @@ func (f *decodeFile) value(t *testing.T, d *datadriven.TestData, line string) []
 	if f.s.Format != Protobuf {
 		return []byte(line)
 	}
-	m, err := newProtobufMessage(f.s)
+	m, err := newTestMessage(f.s)
 	if err != nil {
 		d.Fatalf(t, "%v", err)
 	}
@@ -238,4 +242,23 @@ func rows(d *record.Delta) string {
 		out.WriteByte('\n')
 	}
 	return out.String()
+}
+
+// testMessage is the message of a stream, for Google's library.
+type testMessage struct {
+	desc  protoreflect.MessageDescriptor
+	types *dynamicpb.Types
+}
+
+func newTestMessage(s *millracev1.Stream) (m testMessage, err error) {
+	var set descriptorpb.FileDescriptorSet
+	if err := proto.Unmarshal(s.DescriptorSet, &set); err != nil {
+		return m, err
+	}
+	file, err := protodesc.NewFile(set.File[0], protoregistry.GlobalFiles)
+	if err != nil {
+		return m, err
+	}
+	files := &protoregistry.Files{}
+	return testMessage{file.Messages().ByName(protoreflect.FullName(s.Message).Name()), dynamicpb.NewTypes(files)}, files.RegisterFile(file)
 }

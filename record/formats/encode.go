@@ -1,22 +1,14 @@
 package formats
 
 import (
-	"bytes"
-	"math"
 	"slices"
-	"strconv"
-
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/protobuf"
 )
 
 // Encoder writes rows as records of one stream. It is not for concurrent use.
@@ -29,8 +21,8 @@ type Encoder struct {
 	reads  *record.Reading // how the records are read
 	names  [][]byte        // JSON: each column's name as a JSON string
 	layout *rowLayout      // nil: EncodeRow writes no binary rows
-	fields []protoColumn
-	pb     *protobufMessage
+	pb     *protobuf.Encoder
+	row    []record.Value // for pb
 	avro   *avroEncoder
 	format string
 	text   []byte
@@ -73,15 +65,16 @@ func NewEncoder(s *millracev1.Stream) (*Encoder, error) {
 			return nil, err
 		}
 	case Protobuf:
-		if e.pb, err = newProtobufMessage(s); err != nil {
+		m, err := MessageOf(s)
+		if err != nil {
 			return nil, err
 		}
-		for _, c := range cols {
-			col, err := e.pb.column(s, c)
-			if err != nil {
-				return nil, err
-			}
-			e.fields = append(e.fields, col)
+		fields := make(record.Schema, len(cols))
+		for i := range cols {
+			fields[i] = cols[i].Field
+		}
+		if e.pb, err = protobuf.NewEncoder(fields, m, e.reads); err != nil {
+			return nil, err
 		}
 	case Raw:
 		if err := checkRaw(s, cols); err != nil {
@@ -115,7 +108,18 @@ func (e *Encoder) Encode(dst []byte, d *record.Delta, i int) ([]byte, error) {
 		}
 		return append(dst, d.Cols[0].At(i)...), nil
 	}
-	return e.protobuf(dst, d, i)
+	e.row = e.row[:0]
+	for k := range d.Cols {
+		e.row = append(e.row, d.Cols[k].Value(i))
+	}
+	return e.pb.Append(dst, e.row)
+}
+
+// UnsetNulls makes NULL stand for the default of a protobuf field, for rows from a format in which a missing value is NULL.
+func (e *Encoder) UnsetNulls() {
+	if e.pb != nil {
+		e.pb.UnsetNulls = true
+	}
 }
 
 // check rejects a row that the stream's records cannot have in any format.
@@ -266,166 +270,4 @@ func AppendCSVField(dst, field []byte) []byte {
 		dst = append(dst, c)
 	}
 	return append(dst, '"')
-}
-
-func (e *Encoder) protobuf(dst []byte, d *record.Delta, i int) ([]byte, error) {
-	start := len(dst)
-	for k := range d.Cols {
-		v, f := d.Cols[k].Value(i), &e.fields[k]
-		var err error
-		switch {
-		case v.Null && f.zero.Null:
-		case v.Null:
-			err = fault.SQL(fault.Invalid, "23502", "NULL cannot be stored: the protobuf field does not track presence; declare it optional in the message")
-		case f.kind == protoJSON:
-			dst, err = e.protoJSON(dst, f, v)
-		case f.kind == protoTime:
-			dst, err = appendProtoTime(dst, f, v)
-		default:
-			dst, err = e.protoScalar(dst, f, v)
-		}
-		if err != nil {
-			return dst[:start], record.ColumnError(e.cols[k].Name, err)
-		}
-	}
-	return dst, nil
-}
-
-func appendProtoTime(dst []byte, f *protoColumn, v record.Value) ([]byte, error) {
-	micros := v.Int
-	if v.Type == record.IntervalT {
-		// A Duration has no months and days: they are counted as when intervals are compared.
-		var ok bool
-		if micros, ok = v.Interval.TotalMicros(); !ok {
-			return dst, record.IntervalRangeError(string(record.AppendTextValue(nil, v)))
-		}
-	}
-	if v.Type == record.TimestampTZ && record.IsInfinite(micros) {
-		return dst, fault.SQL(fault.Invalid, "22008", "a %s cannot be infinite", timestampFullName)
-	}
-	seconds := micros / record.MicrosPerSecond
-	if v.Type == record.TimestampTZ && micros%record.MicrosPerSecond < 0 { // nanos are never negative
-		seconds--
-	}
-	var body [32]byte
-	b := protowire.AppendTag(body[:0], 1, protowire.VarintType)
-	b = protowire.AppendVarint(b, uint64(seconds))
-	b = protowire.AppendTag(b, 2, protowire.VarintType)
-	b = protowire.AppendVarint(b, uint64((micros-seconds*record.MicrosPerSecond)*record.NanosPerMicro))
-	dst = protowire.AppendTag(dst, f.field.Number(), protowire.BytesType)
-	return protowire.AppendBytes(dst, b), nil
-}
-
-func (e *Encoder) protoJSON(dst []byte, f *protoColumn, v record.Value) ([]byte, error) {
-	e.text = record.AppendJSONString(append(e.text[:0], '{'), []byte(f.field.TextName()))
-	e.text = append(append(append(e.text, ':'), v.Bytes...), '}')
-	m := dynamicpb.NewMessage(e.pb.desc)
-	opt := protojson.UnmarshalOptions{AllowPartial: true, Resolver: e.pb.types}
-	if err := opt.Unmarshal(e.text, m); err != nil {
-		return dst, fault.Wrap(fault.Invalid, err, "the JSON value does not match the field's type")
-	}
-	out, err := proto.MarshalOptions{AllowPartial: true, Deterministic: true}.MarshalAppend(dst, m)
-	if err != nil {
-		return dst, fault.Wrap(fault.Invalid, err, "the JSON value does not match the field's type")
-	}
-	return out, nil
-}
-
-func (e *Encoder) protoScalar(dst []byte, f *protoColumn, v record.Value) ([]byte, error) {
-	num := f.field.Number()
-	kind := f.field.Kind()
-	switch kind {
-	case protoreflect.StringKind:
-		dst = protowire.AppendTag(dst, num, protowire.BytesType)
-		e.text = record.AppendTextValue(e.text[:0], v)
-		return protowire.AppendBytes(dst, e.text), nil
-	case protoreflect.BytesKind:
-		return protowire.AppendBytes(protowire.AppendTag(dst, num, protowire.BytesType), v.Bytes), nil
-	case protoreflect.DoubleKind:
-		return protowire.AppendFixed64(protowire.AppendTag(dst, num, protowire.Fixed64Type), math.Float64bits(v.Float)), nil
-	case protoreflect.FloatKind:
-		return protowire.AppendFixed32(protowire.AppendTag(dst, num, protowire.Fixed32Type), math.Float32bits(float32(v.Float))), nil
-	}
-	if v.Type == record.TimestampTZ && e.reads != nil {
-		n, ok := e.reads.ToEpoch(v.Int)
-		if !ok {
-			return dst, fault.SQL(fault.Invalid, "22008", "the time %s cannot be stored exactly in the numeric field; set a finer time_unit",
-				excerpt.Quote(string(record.AppendTextValue(nil, v))))
-		}
-		v.Int = n
-	}
-	bits, err := protoInteger(f.field, v)
-	if err != nil {
-		return dst, err
-	}
-	dst = protowire.AppendTag(dst, num, f.wire)
-	switch f.wire {
-	case protowire.Fixed32Type:
-		return protowire.AppendFixed32(dst, uint32(bits)), nil
-	case protowire.Fixed64Type:
-		return protowire.AppendFixed64(dst, bits), nil
-	}
-	return protowire.AppendVarint(dst, bits), nil
-}
-
-// protoInteger returns the bits of v on the wire of an integer, boolean or enum field, if it is in the field's range.
-func protoInteger(fd protoreflect.FieldDescriptor, v record.Value) (uint64, error) {
-	kind := fd.Kind()
-	unsigned64 := kind == protoreflect.Uint64Kind || kind == protoreflect.Fixed64Kind
-	n := v.Int
-	switch {
-	case v.Type == record.Text: // an enum's name
-		e := fd.Enum().Values().ByName(protoreflect.Name(v.Bytes))
-		if e != nil {
-			return uint64(int64(e.Number())), nil
-		}
-		parsed, err := record.ParseText(record.BigInt, string(v.Bytes))
-		if err != nil || parsed.Int < math.MinInt32 || parsed.Int > math.MaxInt32 {
-			return 0, fault.SQL(fault.Invalid, "22P02", "the enum %s has no value %s", fd.Enum().FullName(), excerpt.Quote(string(v.Bytes)))
-		}
-		n = parsed.Int
-	case v.Type == record.Numeric:
-		whole, fraction, _ := bytes.Cut(v.Bytes, []byte(".")) // NaN and the infinities fail to parse below
-		if len(bytes.TrimRight(fraction, "0")) > 0 {
-			return 0, rangeOfField(fd, string(v.Bytes))
-		}
-		if unsigned64 {
-			u, err := strconv.ParseUint(string(whole), 10, 64)
-			if err != nil {
-				return 0, rangeOfField(fd, string(v.Bytes))
-			}
-			return u, nil
-		}
-		parsed, err := strconv.ParseInt(string(whole), 10, 64)
-		if err != nil {
-			return 0, rangeOfField(fd, string(v.Bytes))
-		}
-		n = parsed
-	}
-	return integerBits(fd, n)
-}
-
-// integerBits returns n's bits on the wire, if the field's kind can hold it.
-func integerBits(fd protoreflect.FieldDescriptor, n int64) (uint64, error) {
-	least, most := int64(math.MinInt64), int64(math.MaxInt64)
-	switch fd.Kind() {
-	case protoreflect.Int32Kind, protoreflect.Sint32Kind, protoreflect.Sfixed32Kind, protoreflect.EnumKind:
-		least, most = math.MinInt32, math.MaxInt32
-	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:
-		least, most = 0, math.MaxUint32
-	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
-		least = 0
-	}
-	if n < least || n > most {
-		return 0, rangeOfField(fd, string(record.AppendTextValue(nil, record.Value{Type: record.BigInt, Int: n})))
-	}
-	switch fd.Kind() {
-	case protoreflect.Sint32Kind, protoreflect.Sint64Kind:
-		return protowire.EncodeZigZag(n), nil
-	}
-	return uint64(n), nil
-}
-
-func rangeOfField(fd protoreflect.FieldDescriptor, s string) error {
-	return fault.SQL(fault.Invalid, "22003", "%s is out of range for the field's type %s", excerpt.Quote(s), fd.Kind())
 }

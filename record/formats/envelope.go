@@ -14,20 +14,21 @@ import (
 
 // Envelope takes a record out of what serializers of Kafka's world put around it:
 //
-//   - Confluent's, with a schema registry: a byte 0, the schema's number in four bytes, for protobuf the message's place in the schema, and the record.
-//     Neither JSON nor a protobuf message can begin so.
+//   - Confluent's, with a schema registry: a byte 0, the schema's number in four bytes, and the record. JSON cannot begin so. Avro and protobuf
+//     records keep that prefix, because it determines how they are decoded; only the protobuf records of 0.5.0 lose it.
 //   - Kafka Connect's JsonConverter: {"schema": {...}, "payload": record}. A stream that has a column of one of these names gets them as they are.
 //
 // It isn't for concurrent use.
 type Envelope struct {
 	format string
+	legacy bool // protobuf without Reading.protobuf_defaults
 	whole  bool // the stream has a column for what is in a converter's
 	json   jsonscan.Reader
 }
 
 // NewEnvelope returns the Envelope for a stream's records.
 func NewEnvelope(s *millracev1.Stream) *Envelope {
-	return &Envelope{format: s.Format, whole: slices.ContainsFunc(s.Columns, func(c *millracev1.Column) bool { return c.Name == "schema" || c.Name == "payload" })}
+	return &Envelope{format: s.Format, legacy: s.Format == Protobuf && !s.Reading.GetProtobufDefaults(), whole: slices.ContainsFunc(s.Columns, func(c *millracev1.Column) bool { return c.Name == "schema" || c.Name == "payload" })}
 }
 
 const schemaHeadBytes = 5 // of Confluent's serializers: 0 and the schema's number
@@ -41,7 +42,7 @@ func (e *Envelope) Open(value []byte) ([]byte, error) {
 	}
 	numbered := value[0] == 0 && len(value) > schemaHeadBytes
 	switch {
-	case e.format == "protobuf" && numbered:
+	case e.legacy && numbered:
 		return afterIndexes(value[schemaHeadBytes:])
 	case e.format == "json" && numbered:
 		if rest := bytes.TrimLeft(value[schemaHeadBytes:], " \t\r\n"); len(rest) > 0 && rest[0] == '{' {

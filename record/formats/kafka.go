@@ -55,14 +55,14 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *record.Delta, dead Dead
 			run.add(&it, offset)
 			continue
 		}
-		if d.avro != nil {
-			if hasSchemaHeader(&in.Record) {
+		if d.pins != nil {
+			if d.others.stream.Format == Avro && hasSchemaHeader(&in.Record) {
 				if dead != nil {
 					dead(offset, it.key, it.hasKey, in.Value, errSchemaHeader)
 				}
 				continue
 			}
-			if err := d.avro.prepare(it.value, m.Tick, d.AvroSource); err != nil {
+			if err := d.pins.prepare(it.value, m.Tick, d.AvroSource); err != nil {
 				return err
 			}
 		}

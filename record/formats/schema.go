@@ -42,6 +42,12 @@ func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*mill
 	}
 	out.Columns, out.Checks, out.Reading, out.Schema = next.Columns, next.Checks, next.Reading, uint32(len(out.Schemas))
 	out.MaxAheadUs = next.MaxAheadUs
+	if next.Message != "" {
+		if first := out.Schemas[0]; first.Message == "" {
+			first.DescriptorSet, first.Message = out.DescriptorSet, out.Message
+		}
+		out.DescriptorSet, out.Message = next.DescriptorSet, next.Message
+	}
 	out.Schemas = append(out.Schemas, next)
 	return out, nil
 }
@@ -55,6 +61,11 @@ func SchemaAt(s *millracev1.Stream, schema uint32) *millracev1.Stream {
 	then := out.Schemas[schema]
 	out.Columns, out.Checks, out.Reading, out.Schema = then.Columns, then.Checks, then.Reading, schema
 	out.MaxAheadUs = then.MaxAheadUs
+	for _, earlier := range out.Schemas[:schema+1] {
+		if earlier.Message != "" {
+			out.DescriptorSet, out.Message = earlier.DescriptorSet, earlier.Message
+		}
+	}
 	return out
 }
 

@@ -18,11 +18,15 @@ import (
 	"github.com/millrace/millrace/record/jsonscan"
 )
 
-// json accepts an object, an array of objects, or a sequence of objects such as JSON Lines. It passes other formats to file.
+// json accepts an object, an array of objects, or a sequence of objects such as JSON Lines. It passes other formats to file and protobuf.
 func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("stream")
 	t, findErr := s.streams.find(r.Context(), name)
 	raw := findErr == nil && t.Def.Format == formats.Raw
+	if ok, delimited := isProtobuf(r); ok && !raw {
+		s.protobuf(w, r, t, findErr, delimited)
+		return
+	}
 	data, memory, err := s.fileBody(w, r, raw)
 	if err != nil {
 		failJSON(w, err)

@@ -52,6 +52,7 @@ type batch struct {
 	values   [][]byte
 	at       []int // for each value, as in row
 	rejected []autoschema.Rejection
+	encoded  bool // the values are in the stream's format, and not JSON objects
 }
 
 func (b *batch) add(value []byte, at int) { b.values, b.at = append(b.values, value), append(b.at, at) }
@@ -141,7 +142,7 @@ func (s *Server) append(ctx context.Context, t *autoschema.Target, b batch) (out
 
 // withinLimit rejects the records that are too large. The node would refuse the whole append for one of them.
 func (s *Server) withinLimit(b batch) batch {
-	kept := batch{values: b.values[:0], at: b.at[:0], rejected: b.rejected}
+	kept := batch{values: b.values[:0], at: b.at[:0], rejected: b.rejected, encoded: b.encoded}
 	for i, v := range b.values {
 		if len(v) > s.cfg.MaxRecord {
 			kept.reject(b.at[i], fault.New(fault.TooLarge, "the record has %d bytes, and the limit is %d (--max-record)", len(v), s.cfg.MaxRecord))
@@ -152,15 +153,16 @@ func (s *Server) withinLimit(b batch) batch {
 	return kept
 }
 
-// encode converts JSON objects to the stream's format, and rejects those that its columns cannot read. A JSON stream stores them as dead letters.
+// encode converts JSON objects to the stream's format, and rejects those that its columns cannot read. Records that need no conversion are
+// stored as dead letters.
 func encode(t *autoschema.Target, b batch) (batch, error) {
 	var payload formats.BatchBuilder
 	for _, v := range b.values {
 		payload.Add(nil, false, v)
 	}
-	isJSON, def := t.Def.Format == formats.JSON, t.Def
+	unchanged, def := b.encoded || t.Def.Format == formats.JSON, t.Def
 	var columns []string
-	if !isJSON {
+	if !unchanged {
 		def = proto.CloneOf(t.Def)
 		def.Format = formats.JSON
 		for _, c := range t.Def.Columns {
@@ -176,15 +178,19 @@ func encode(t *autoschema.Target, b batch) (batch, error) {
 	meta := formats.Meta{Tick: ids.Tick(now), TimeMicros: now, Schema: t.Def.Schema}
 	err = dec.Decode(payload.Payload(), meta, rows, func(i ids.Offset, _ []byte, _ bool, _ []byte, err error) {
 		unread[int(i)] = true
-		b.rejected = append(b.rejected, autoschema.Rejection{At: b.at[i], Err: err, DeadLetter: isJSON})
+		b.rejected = append(b.rejected, autoschema.Rejection{At: b.at[i], Err: err, DeadLetter: unchanged})
 	})
-	if err != nil || isJSON {
+	if b.encoded && fault.HasReason(err, formats.ReasonNewSchema) { // the first reader of the record fetches its schema
+		return b, nil
+	}
+	if err != nil || unchanged {
 		return b, err
 	}
 	enc, err := formats.NewEncoder(t.Def)
 	if err != nil {
 		return b, err
 	}
+	enc.UnsetNulls()
 	encoded, next := batch{rejected: b.rejected}, 0
 	for i, at := range b.at {
 		if unread[i] || next == rows.N {

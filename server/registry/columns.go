@@ -5,11 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protodesc"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/descriptorpb"
-
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/avro"
@@ -23,18 +18,12 @@ const (
 	maxStructFields = 2000 // in all STRUCT columns of a schema, whose named types may be used many times
 )
 
-// Columns returns the columns for the subject's latest schema. message selects a protobuf message; empty means the first.
-func (s *Subject) Columns(message string) (columns record.Schema, err error) {
-	switch s.latest.Type {
-	case typeAvro:
+// Columns returns the columns for the latest schema of a subject of Avro or JSON Schema.
+func (s *Subject) Columns() (columns record.Schema, err error) {
+	if s.latest.Type == typeAvro {
 		columns, err = avroColumns(s.latest)
-	case typeJSON:
+	} else {
 		columns, err = jsonColumns(s.latest)
-	default:
-		var m protoreflect.MessageDescriptor
-		if m, err = s.message(message); err == nil {
-			columns = protobufColumns(m)
-		}
 	}
 	if err == nil && len(columns) == 0 {
 		err = fault.New(fault.Invalid, "the schema has no fields")
@@ -227,86 +216,5 @@ func (b *structs) json(a jsonAt, depth int) record.Field {
 	return record.Field{Type: record.JSONB}
 }
 
-// message finds a message by its full name, or by its name within the package.
-func (s *Subject) message(name string) (protoreflect.MessageDescriptor, error) {
-	file, err := compileProtobuf(s.latest, s.latest.uses)
-	if err != nil {
-		return nil, err
-	}
-	var find func(protoreflect.MessageDescriptors) protoreflect.MessageDescriptor
-	find = func(all protoreflect.MessageDescriptors) protoreflect.MessageDescriptor {
-		for i := range all.Len() {
-			m := all.Get(i)
-			if name == "" || name == string(m.FullName()) || name == localName(m) {
-				return m
-			}
-			if m := find(m.Messages()); m != nil {
-				return m
-			}
-		}
-		return nil
-	}
-	if m := find(file.Messages()); m != nil {
-		return m, nil
-	}
-	return nil, fault.New(fault.Invalid, "the schema has no message %q", name)
-}
-
-// Descriptor returns the serialized FileDescriptorSet of a protobuf subject, and the full name of the message that Columns selects.
-func (s *Subject) Descriptor(message string) (set []byte, fullName string, err error) {
-	m, err := s.message(message)
-	if err != nil {
-		return nil, "", err
-	}
-	all, done := &descriptorpb.FileDescriptorSet{}, map[string]bool{}
-	var add func(protoreflect.FileDescriptor)
-	add = func(f protoreflect.FileDescriptor) {
-		if done[f.Path()] {
-			return
-		}
-		done[f.Path()] = true
-		for i := range f.Imports().Len() {
-			add(f.Imports().Get(i).FileDescriptor)
-		}
-		file := protodesc.ToFileDescriptorProto(f)
-		file.SourceCodeInfo = nil
-		all.File = append(all.File, file)
-	}
-	add(m.ParentFile())
-	set, err = proto.MarshalOptions{Deterministic: true}.Marshal(all)
-	return set, string(m.FullName()), err
-}
-
-func protobufColumns(m protoreflect.MessageDescriptor) (out record.Schema) {
-	for i := range m.Fields().Len() {
-		f := m.Fields().Get(i)
-		out = append(out, record.Field{Name: string(f.Name()), Type: protobufType(f)})
-	}
-	return out
-}
-
-func protobufType(f protoreflect.FieldDescriptor) record.Type {
-	switch m := f.Message(); {
-	case f.IsList() || f.IsMap():
-		return record.JSONB
-	case m != nil && m.FullName() == "google.protobuf.Timestamp":
-		return record.TimestampTZ
-	case m != nil && m.FullName() == "google.protobuf.Duration":
-		return record.IntervalT
-	case m != nil:
-		return record.JSONB
-	}
-	switch f.Kind() {
-	case protoreflect.BoolKind:
-		return record.Boolean
-	case protoreflect.FloatKind, protoreflect.DoubleKind:
-		return record.Double
-	case protoreflect.StringKind, protoreflect.EnumKind:
-		return record.Text
-	case protoreflect.BytesKind:
-		return record.Bytea
-	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
-		return record.Numeric
-	}
-	return record.BigInt
-}
+// Descriptor returns the serialized FileDescriptorSet of a protobuf subject's latest schema.
+func (s *Subject) Descriptor() ([]byte, error) { return descriptorSet(s.latest) }

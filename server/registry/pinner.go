@@ -27,7 +27,7 @@ type Cluster interface {
 	Pin(ctx context.Context, c *internalv1.PinAvroSchemas) error
 }
 
-// Pinner copies schemas from the registry into the definitions of Avro streams when their readers need them. See record.AvroSource.
+// Pinner copies schemas from the registry into the definitions of Avro and protobuf streams when their readers need them. See record.AvroSource.
 type Pinner struct {
 	registry *Registry
 	cluster  Cluster
@@ -62,7 +62,7 @@ func (p *Pinner) Run(ctx context.Context) error {
 			return nil
 		case r := <-p.requests:
 			if _, err := p.pin(ctx, r); err != nil && ctx.Err() == nil && fault.KindOf(err) != fault.NotFound {
-				p.log.Warn("an Avro schema cannot be fetched; the views that need it wait and retry", "stream", r.stream, "schema", r.id, "error", err)
+				p.log.Warn("a schema of the registry cannot be fetched; the views that need it wait and retry", "stream", r.stream, "schema", r.id, "error", err)
 			}
 		}
 	}
@@ -107,7 +107,7 @@ func (p *Pinner) pin(ctx context.Context, r pinRequest) (*millracev1.Avro, error
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-ctx.Done():
-		return nil, fault.Wrap(fault.Unavailable, ctx.Err(), "fetching Avro schema %d", r.id)
+		return nil, fault.Wrap(fault.Unavailable, ctx.Err(), "fetching schema %d", r.id)
 	}
 	def, ok := covered()
 	if def == nil {
@@ -121,7 +121,7 @@ func (p *Pinner) pin(ctx context.Context, r pinRequest) (*millracev1.Avro, error
 		err = p.cluster.Pin(ctx, cmd)
 	}
 	if err != nil {
-		return nil, fault.Wrap(fault.Unavailable, err, "fetching Avro schema %d for %q", r.id, def.Name)
+		return nil, fault.Wrap(fault.Unavailable, err, "fetching schema %d for %q", r.id, def.Name)
 	}
 	return p.cluster.Stream(r.stream).GetAvro(), nil
 }
@@ -145,13 +145,14 @@ func (p *Pinner) command(ctx context.Context, def *millracev1.Stream, r pinReque
 			return &internalv1.PinAvroSchemas{Stream: def.Id, Gaps: []*millracev1.AvroGap{gap}}, nil
 		}
 	}
-	return &internalv1.PinAvroSchemas{Stream: def.Id, Schemas: []*millracev1.AvroSchema{schema}}, nil
+	pin, err := pinOf(r.id, schema, def.Format)
+	return &internalv1.PinAvroSchemas{Stream: def.Id, Schemas: []*millracev1.AvroSchema{pin}}, err
 }
 
 // Admit returns def with the schemas that are needed to find the keys of records about to be appended. A table refuses a record with an
 // unregistered ID: it would be placed without its key, and become a second row for that key if the ID were registered before it is read.
 func (p *Pinner) Admit(ctx context.Context, def *millracev1.Stream, values iter.Seq[[]byte]) (*millracev1.Stream, error) {
-	if def.Format != formats.Avro || !formats.HasKey(def) {
+	if !formats.UsesRegistry(def) || !formats.HasKey(def) {
 		return def, nil
 	}
 	pins := def.Avro

@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"context"
 	"encoding/base64"
 	"slices"
 	"strings"
@@ -11,6 +10,9 @@ import (
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/millrace/millrace/record/protobuf"
+	"github.com/millrace/millrace/record/protobuf/protofile"
 )
 
 type protobufLanguage struct{}
@@ -48,34 +50,33 @@ func source(s *Schema, name string) protocompile.SearchResult {
 		file.Name = &name
 		return protocompile.SearchResult{Proto: file}
 	}
-	return protocompile.SearchResult{Source: strings.NewReader(withMetaImport(s.Text))}
+	return protofile.Source(s.Text)
 }
 
-func compileProtobuf(s *Schema, uses []named) (file protoreflect.FileDescriptor, err error) {
-	defer func() { // what comes from clients must not end the node by a defect of the compiler
-		if p := recover(); p != nil {
-			err = errorf(badSchema, "the protobuf compiler failed on this schema: %v", p)
-		}
-	}()
+func compileProtobuf(s *Schema, uses []named) (protoreflect.FileDescriptor, error) {
 	files := map[string]*Schema{rootFile: s}
 	for _, u := range uses {
 		files[u.name] = u.Schema
 	}
-	compiler := protocompile.Compiler{MaxParallelism: 1, Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(
-		func(path string) (protocompile.SearchResult, error) {
-			if text, ok := builtinFile(path); ok && files[path] == nil {
-				return protocompile.SearchResult{Source: strings.NewReader(text)}, nil
-			}
-			if files[path] == nil {
-				return protocompile.SearchResult{}, errorf(badSchema, "it imports %q, which is not among its references", path)
-			}
-			return source(files[path], path), nil
-		}))}
-	out, err := compiler.Compile(context.Background(), rootFile)
+	file, err := protofile.Compile(rootFile, protocompile.ResolverFunc(func(path string) (protocompile.SearchResult, error) {
+		if files[path] == nil {
+			return protocompile.SearchResult{}, errorf(badSchema, "it imports %q, which is not among its references", path)
+		}
+		return source(files[path], path), nil
+	}))
 	if err != nil {
 		return nil, errorf(badSchema, "invalid protobuf schema: %s", strings.ReplaceAll(err.Error(), rootFile, "line"))
 	}
-	return out[0], nil
+	return file, nil
+}
+
+// descriptorSet returns the FileDescriptorSet of a protobuf schema.
+func descriptorSet(s *Schema) ([]byte, error) {
+	file, err := compileProtobuf(s, s.uses)
+	if err != nil {
+		return nil, err
+	}
+	return protobuf.Serialize(file)
 }
 
 func (protobufLanguage) check(s *Schema, uses []named) error {

@@ -141,19 +141,6 @@ func TestIDsAreGivenOnce(t *testing.T) {
 	}
 }
 
-func TestBuiltinFilesCompile(t *testing.T) {
-	files := strings.Split(builtinFiles, "\nfile ")[1:]
-	if len(files) < 20 {
-		t.Fatalf("%d built-in files", len(files))
-	}
-	for _, file := range files {
-		name, _, _ := strings.Cut(file, "\n")
-		if _, err := compileProtobuf(&Schema{Text: fmt.Sprintf(`syntax = "proto3"; import %q;`, name)}, nil); err != nil {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-}
-
 func TestProtobufCompatibility(t *testing.T) {
 	const v2, v3 = `syntax = "proto2"; `, `syntax = "proto3"; `
 	for _, c := range []struct {

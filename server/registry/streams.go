@@ -38,22 +38,27 @@ func (r *Registry) Subject(ctx context.Context, name string) (out *Subject, err 
 		id := versions[len(versions)-1].id
 		out = &Subject{Format: streamFormats[c.schemas[id].Type], ID: uint32(id), latest: c.schemas[id]}
 		for i := len(versions) - 1; i >= 0 && len(out.Avro) < maxEagerVersions && out.Format == formats.Avro; i-- {
-			out.Avro = append(out.Avro, c.pin(versions[i].id))
+			out.Avro = append(out.Avro, avroPin(versions[i].id, c.schemas[versions[i].id]))
 		}
 		return nil
 	})
 	return out, err
 }
 
-// pin returns the copy of a schema for a stream's definition, or nil if the ID was never assigned. Deleting a subject does not unassign its IDs.
-func (c *content) pin(id int) *millracev1.AvroSchema {
-	s := c.schemas[id]
+// pinOf returns the copy of a schema for the definition of a stream with a format. A schema of another format has only its ID.
+func pinOf(id uint32, s *Schema, format string) (pin *millracev1.AvroSchema, err error) {
+	pin = &millracev1.AvroSchema{Id: id}
 	switch {
-	case s == nil:
-		return nil
-	case s.Type != typeAvro:
-		return &millracev1.AvroSchema{Id: uint32(id)}
+	case streamFormats[s.Type] != format:
+	case s.Type == typeAvro:
+		pin = avroPin(int(id), s)
+	default:
+		pin.DescriptorSet, err = descriptorSet(s)
 	}
+	return pin, err
+}
+
+func avroPin(id int, s *Schema) *millracev1.AvroSchema {
 	return &millracev1.AvroSchema{Id: uint32(id), Text: s.Text, References: textsOf(s.uses)}
 }
 
@@ -64,18 +69,18 @@ func textsOf(uses []named) (out []string) {
 	return out
 }
 
-// cached is pin by what this node has loaded so far.
-func (r *Registry) cached(id uint32) *millracev1.AvroSchema {
+// cached returns the schema with an ID if this node has loaded it. Deleting a subject does not unassign its IDs.
+func (r *Registry) cached(id uint32) *Schema {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.content.pin(int(id))
+	return r.content.schemas[int(id)]
 }
 
 // fetch returns the schema with an ID or, if there is none, the widest range of unassigned IDs around it.
 // It sees every registration that was acknowledged before the call.
-func (r *Registry) fetch(ctx context.Context, id uint32) (schema *millracev1.AvroSchema, gap *millracev1.AvroGap, err error) {
+func (r *Registry) fetch(ctx context.Context, id uint32) (schema *Schema, gap *millracev1.AvroGap, err error) {
 	err = r.read(ctx, true, func(c *content) error {
-		if schema = c.pin(int(id)); schema != nil {
+		if schema = c.schemas[int(id)]; schema != nil {
 			return nil
 		}
 		gap = &millracev1.AvroGap{LastId: math.MaxUint32}

@@ -50,6 +50,7 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 	if err != nil {
 		return "", err
 	}
+	warnings = append(warnings, messageWarnings(before.ByName[st.Name], al.catalog.Snapshot().ByName[st.Name])...)
 	for _, text := range slices.Concat(warnings, al.revertWarnings(before, al.catalog.Snapshot(), st.Name), before.AddedColumnWarnings(before.ByName[st.Name], al.catalog.Snapshot().ByName[st.Name])) {
 		if err := out.Notice("01000", text); err != nil {
 			return "", err
@@ -79,10 +80,19 @@ func (al *Alterer) planAlter(ctx context.Context, st *syntax.AlterColumns) (_ *i
 	if st.Kind == syntax.ObjectStream {
 		a.cmd.Kind = internalv1.ObjectKind_OBJECT_KIND_STREAM
 	}
+	var message *messageVersion
 	changes, err := resolve.Plan(ctx, al.names, func(c sql.Catalog) (changes []define.ColumnChange, err error) {
 		var rest *syntax.AlterColumns
 		if rest, a.keys, err = define.SplitKeys(st, al.catalog.Snapshot().ShortName(st.Name), c); err != nil {
 			return nil, err
+		}
+		if o, ok := c.Lookup(st.Name); ok && o.Stream.GetFormat() == formats.Protobuf {
+			if message, err = al.subjects.requestedMessage(ctx, st, o.Stream); err == nil && message != nil {
+				rest, err = withRenamedFields(rest, o.Stream, message.Message)
+			}
+			if err != nil {
+				return nil, err
+			}
 		}
 		rest.ConvertsOnRead = al.retypesReadColumn(st)
 		if a.table, changes, err = define.PlanAlter(rest, c); err == nil {
@@ -96,8 +106,9 @@ func (al *Alterer) planAlter(ctx context.Context, st *syntax.AlterColumns) (_ *i
 	if err != nil {
 		return nil, nil, err
 	}
-	if at := slices.IndexFunc(st.Options, func(o syntax.Option) bool { return o.Name == syntax.OptionSubject }); at >= 0 {
-		if err := al.subjects.refreshAvro(ctx, a.cmd, st.Options[at].Value); err != nil {
+	subject := optionValue(st, syntax.OptionSubject)
+	if subject != "" {
+		if err := al.subjects.refreshAvro(ctx, a.cmd, subject); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -114,6 +125,16 @@ func (al *Alterer) planAlter(ctx context.Context, st *syntax.AlterColumns) (_ *i
 			return nil, nil, err
 		}
 		a.actions = append(a.actions, action{ch, change})
+	}
+	if a.table.Stream.Format == formats.Protobuf {
+		if err := al.subjects.planMessage(ctx, a, message, subject); err != nil {
+			return nil, nil, err
+		}
+	}
+	if slices.ContainsFunc(changes, func(ch define.ColumnChange) bool { return strings.HasPrefix(ch.Convert.GetType(), record.Row.String()) }) {
+		if err := al.subjects.cluster.RequireUpgrade("adding fields to a STRUCT column"); err != nil {
+			return nil, nil, err
+		}
 	}
 	if err := a.stageColumns(); err != nil {
 		return nil, nil, err
@@ -180,7 +201,7 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 				return nil, err
 			}
 		}
-		if err := checkEncodable(def, ch.Add); err != nil {
+		if err := checkEncodable(def, ch.Add); err != nil && def.Format != formats.Protobuf { // see planMessage
 			return nil, err
 		}
 		out.What = &internalv1.ColumnChange_Add{Add: ch.Add}
@@ -214,7 +235,7 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 	case ch.MaxBehind != nil:
 		out.What = &internalv1.ColumnChange_SetMaxBehindUs{SetMaxBehindUs: *ch.MaxBehind}
 	case ch.Convert != nil:
-		if err := checkEncodable(def, ch.Convert); err != nil {
+		if err := checkEncodable(def, ch.Convert); err != nil && def.Format != formats.Protobuf {
 			return nil, err
 		}
 		out.What = &internalv1.ColumnChange_Convert{Convert: ch.Convert}

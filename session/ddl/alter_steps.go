@@ -8,10 +8,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
@@ -44,6 +46,14 @@ type alteration struct {
 	readers []string                      // the dependents that CASCADE drops
 
 	staged map[string]*millracev1.Column // the new and converted columns as they are until the commit, by their final names
+}
+
+// changes returns the catalog form of its actions.
+func (a *alteration) changes() (changes []*internalv1.ColumnChange) {
+	for _, ac := range a.actions {
+		changes = append(changes, ac.change)
+	}
+	return changes
 }
 
 // creates reports whether the action at an index adds a column, instead of being skipped or rejected because the column exists.
@@ -88,6 +98,12 @@ func (a *alteration) stageColumns() error {
 			if err := checkEncodable(a.table.Stream, col); err != nil {
 				return err
 			}
+		}
+	}
+	if len(a.staged) > 0 && a.cmd.Message != "" { // the new protobuf message comes with the staged columns, while all old ones exist
+		_, err := formats.NewEncoder(&millracev1.Stream{Format: formats.Protobuf, Columns: a.table.Stream.Columns, DescriptorSet: a.cmd.DescriptorSet, Message: a.cmd.Message})
+		if err != nil {
+			return fault.Wrap(fault.Unsupported, err, "drop or change the existing columns in a statement of their own first")
 		}
 	}
 	return nil
@@ -137,6 +153,7 @@ func (a *alteration) plan(c *catalogcache.Snapshot) *internalv1.StartJob {
 	p.divideKeys()
 	early, late := p.checks(rowSource{table: a.table, staged: a.staged, unadded: true}), p.checks(rowSource{table: a.table, staged: a.staged})
 	if len(p.add.Changes) > 0 {
+		moveMessageChange(p.commit, p.add)
 		for _, ch := range p.add.Changes {
 			p.undoColumns = append(p.undoColumns, dropColumn(ch.Column))
 		}
@@ -347,7 +364,7 @@ func (p *alterPlanner) addCommit(checks []*internalv1.RowCheck) {
 	drop := slices.Concat(p.keys.Drop, p.unstageKeys)
 	change(len(drop) > 0, constraintsCommand(&internalv1.ChangeConstraints{Log: log, Drop: drop, Cascade: p.keys.Cascade}))
 	p.commit.Changes = slices.Concat(p.unstage, p.commit.Changes)
-	change(len(p.commit.Changes) > p.repeated || p.commit.Reading != nil, alterCommand(p.commit))
+	change(len(p.commit.Changes) > p.repeated || p.commit.Reading != nil || p.commit.Message != "", alterCommand(p.commit))
 	for _, rename := range p.renameKeys {
 		change(true, rename)
 	}

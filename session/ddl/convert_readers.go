@@ -13,7 +13,9 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
@@ -50,9 +52,11 @@ func (al *Alterer) conversionOf(c *catalogcache.Snapshot, of *sql.Object, change
 	}
 	// Downstream lists inputs first, so after has the new types of all that a view reads when it is planned.
 	after, retyped := c.WithColumns(of, columns), []uint64{of.ID}
+	// A STRUCT that only gains fields always converts to its old type, so materialized views keep that until they are replaced.
+	extends := sameKinds(columns, of.Columns)
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
 		view := viewIn(c, n)
-		if n.Class == depgraph.ChangeStream || view == nil {
+		if n.Class == depgraph.ChangeStream || view == nil || extends && n.Class != depgraph.PlainView {
 			continue
 		}
 		was, _, err := compile.Replan(view, al.node.Names(c))
@@ -86,7 +90,7 @@ func (al *Alterer) conversionOf(c *catalogcache.Snapshot, of *sql.Object, change
 			if n.Class == depgraph.Policy && al.unaffectedBy(c, catalogcache.Reader{ID: n.ID, Name: n.Name, View: c.PolicyView(n.ID)}, of, hidden) {
 				continue
 			}
-			if !n.IsMaterialized() && n.Class != depgraph.PlainView && n.Class != depgraph.Stream {
+			if !n.IsMaterialized() && n.Class != depgraph.PlainView && n.Class != depgraph.Stream && (n.Class != depgraph.Queue || !extends) {
 				return out, errCannotConvert(c, of, converted, n, "relies on the current type")
 			}
 		}
@@ -94,8 +98,15 @@ func (al *Alterer) conversionOf(c *catalogcache.Snapshot, of *sql.Object, change
 	return out, nil
 }
 
-func sameTypes(a, b record.Schema) bool {
+// sameKinds is sameTypes without regard to the fields of STRUCTs.
+func sameKinds(a, b record.Schema) bool {
 	return slices.EqualFunc(a, b, func(a, b record.Field) bool { return a.Type == b.Type })
+}
+
+func sameTypes(a, b record.Schema) bool {
+	return slices.EqualFunc(a, b, func(a, b record.Field) bool {
+		return a.Type == b.Type && !a.Declared.Extends(b.Declared) && !b.Declared.Extends(a.Declared)
+	})
 }
 
 // readsRetyped reports whether the stored plan of a view may scan a converted column.
@@ -127,11 +138,7 @@ func nameColumns(names []string) string {
 
 // checkConversion returns the views that an ALTER must replace afterwards. It fails if one of them would lose results.
 func (al *Alterer) checkConversion(ctx context.Context, c *catalogcache.Snapshot, a *alteration) (outdated []*sql.Object, _ error) {
-	var changes []*internalv1.ColumnChange
-	for _, ac := range a.actions {
-		changes = append(changes, ac.change)
-	}
-	of := c.ByName[a.table.Name]
+	changes, of := a.changes(), c.ByName[a.table.Name]
 	needs, err := al.conversionOf(c, of, changes)
 	if err != nil {
 		return nil, err
@@ -209,7 +216,8 @@ func scansOldType(c *catalogcache.Snapshot, view, of *sql.Object) bool {
 			identities := columnIdentities(plannedColumns(c, op.Scan.Object, tick))
 			for _, was := range convertedSince(c, op.Scan.Object, tick) {
 				// A table's old rows have all columns.
-				if of.Kind == syntax.ObjectTable || slices.ContainsFunc(op.Scan.Columns, func(name string) bool { return identities[name] == was.Name }) {
+				scans := of.Kind == syntax.ObjectTable || slices.ContainsFunc(op.Scan.Columns, func(name string) bool { return identities[name] == was.Name })
+				if scans && was.Type.Elem() != record.Row {
 					return true
 				}
 			}
@@ -286,9 +294,10 @@ func convertedSince(c *catalogcache.Snapshot, input, tick uint64) map[string]rec
 	before, converted := plannedColumns(c, input, tick), map[string]record.Field{}
 	for _, is := range plannedColumns(c, c.Newest(input), 0) {
 		for _, was := range before {
-			if was.Number != 0 && was.Number == is.Number && was.Type != is.Type {
-				typ, _ := record.ParseType(was.Type) // the catalog has checked it
-				converted[is.Name] = record.Field{Name: columnIdentities(before)[was.Name], Type: typ}
+			if was.Number != 0 && was.Number == is.Number && !formats.SameValues(was, is) {
+				old := catalogcache.SchemaOf([]*millracev1.Column{was})[0]
+				old.Name = columnIdentities(before)[was.Name]
+				converted[is.Name] = old
 			}
 		}
 	}

@@ -31,11 +31,15 @@ func (ex *Executor) CreateStream(ctx context.Context, st *syntax.CreateStream, o
 	if st.IfNotExists && !st.Declared() && st.Connector == nil && ex.catalog.Snapshot().Known(st.Name) { // its subject may have been deleted
 		return "CREATE STREAM", out.Notice("42P07", fmt.Sprintf("relation %q already exists, skipping", st.Name))
 	}
+	st, err := define.WithMessage(st, nil)
+	if err != nil {
+		return "", err
+	}
 	st, connector, err := ex.connectors.ConnectStream(ctx, st, out)
 	if err != nil {
 		return "", err
 	}
-	st, subject, err := ex.subjects.fromSubject(ctx, st, out)
+	st, subject, err := ex.subjects.fromSubject(ctx, st, nil, out)
 	if err != nil {
 		return "", err
 	}
@@ -100,6 +104,14 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	})
 	if err != nil {
 		return "", err
+	}
+	completed, err := define.WithMessage(&st.CreateStream, st.PrimaryKey())
+	if err != nil {
+		return "", err
+	}
+	if completed != &st.CreateStream {
+		st = new(*st)
+		st.CreateStream = *completed
 	}
 	st, connector, err := ex.connectors.ConnectTable(ctx, st, out)
 	if err != nil {

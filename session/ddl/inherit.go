@@ -3,6 +3,7 @@ package ddl
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
@@ -14,6 +15,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // changeKind says what a statement wants of the view that it replaces.
@@ -164,6 +168,15 @@ func startOf(def *internalv1.ViewDef) uint64 {
 	return cmp.Or(def.StartTick, def.CreatedTick, 1)
 }
 
+// reshapesColumn reports whether a replacement gives a STRUCT column other fields, so that it cannot show the old values.
+func reshapesColumn(old, def *internalv1.ViewDef) bool {
+	return slices.ContainsFunc(old.Columns, func(was *millracev1.Column) bool {
+		return slices.ContainsFunc(def.Columns, func(is *millracev1.Column) bool {
+			return is.Name == was.Name && is.Type == was.Type && !formats.SameValues(was, is)
+		})
+	})
+}
+
 func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent bool, lost []uint64) *inherit.Result {
 	old, def := o.old, o.def
 	inputs := func(object uint64) inherit.Input {
@@ -172,8 +185,9 @@ func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent boo
 		}
 		if c.Streams[ids.StreamID(object)] != nil {
 			in := inherit.Input{Object: object, SamePlace: true, Columns: columnIdentities(plannedColumns(c, object, 0))}
-			if o.inexact != "" {
-				in.Converted = convertedSince(c, object, catalog.PlannedTick(old))
+			in.Converted = convertedSince(c, object, catalog.PlannedTick(old))
+			if o.inexact == "" { // casts are not exact, but the fields of an extended STRUCT are
+				maps.DeleteFunc(in.Converted, func(_ string, was record.Field) bool { return was.Type.Elem() != record.Row })
 			}
 			return in
 		}
@@ -195,7 +209,7 @@ func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent boo
 		&inherit.View{Plan: c.Objects[ids.StreamID(old.Id)].Plan, Start: startOf(old), Inputs: oldInputs},
 		&inherit.View{Plan: o.plan, Start: startOf(def), Inputs: inputs},
 		inherit.Options{
-			Continue: s.kind == continueQuery && !dependent || o.inexact != "",
+			Continue: (s.kind == continueQuery && !dependent || o.inexact != "") && !reshapesColumn(old, def),
 			Retyped:  o.inexact != "",
 			// With complete input, a recomputation applies the new lifetimes to all of it.
 			Lifetimes:     len(lost)+len(o.history.losses) > 0 || s.kind != replaceQuery,

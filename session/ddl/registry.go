@@ -29,10 +29,12 @@ type Subject struct {
 	Schema Schema                   // the latest schema
 }
 
-// Schema describes records. message selects a protobuf message, and may be empty.
+// Schema describes records.
 type Schema interface {
-	Columns(message string) (record.Schema, error)
-	Descriptor(message string) (set []byte, fullName string, err error)
+	// Columns is for Avro and JSON Schema.
+	Columns() (record.Schema, error)
+	// Descriptor returns the FileDescriptorSet of a protobuf schema.
+	Descriptor() ([]byte, error)
 }
 
 // subjects completes definitions from the registry.

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
@@ -126,6 +127,9 @@ func columnIdentities(columns []*millracev1.Column) map[string]string {
 	for _, column := range columns {
 		if column.Number != 0 { // it has none until the first ALTER
 			identities[column.Name] = fmt.Sprint(column.Number, " ", column.Type)
+			if t, _ := record.ParseType(column.Type); t.Elem() == record.Row {
+				identities[column.Name] += " " + column.Declared
+			}
 		}
 	}
 	return identities
@@ -137,7 +141,7 @@ func hasOldColumns(c *catalogcache.Snapshot, def *internalv1.ViewDef) bool {
 		now := plannedColumns(c, id, 0)
 		return slices.ContainsFunc(plannedColumns(c, id, catalog.PlannedTick(def)), func(was *millracev1.Column) bool {
 			return slices.ContainsFunc(now, func(is *millracev1.Column) bool {
-				return was.Number != 0 && was.Number == is.Number && (was.Name != is.Name || was.Type != is.Type)
+				return was.Number != 0 && was.Number == is.Number && (was.Name != is.Name || !formats.SameValues(was, is))
 			})
 		})
 	})

@@ -39,16 +39,18 @@ func (sb *subjects) subject(ctx context.Context, name, relation string) (*Subjec
 }
 
 // fromSubject completes a statement from its subject. The subject is nil where the statement needs none, or declares Avro columns without one.
-func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, out result.Output) (*syntax.CreateStream, *Subject, error) {
+// key is the primary key of a table.
+func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, key []string, out result.Output) (*syntax.CreateStream, *Subject, error) {
 	named, explicit := st.Option(syntax.OptionSubject)
 	_, hasFormat := st.Option("format")
-	_, hasDescriptor := st.Option("descriptor")
+	_, hasDescriptor := st.Option(syntax.OptionDescriptor)
+	_, hasProto := st.Option(syntax.OptionProto)
 	format := st.Format()
-	usable := format == formats.JSON || format == formats.Avro || format == formats.Protobuf && !hasDescriptor
+	usable := format == formats.JSON || format == formats.Avro || format == formats.Protobuf
 	switch {
 	case explicit && (!usable || st.Made != nil):
-		return nil, nil, st.Src.Fail(named.At, syntax.StateParameter, "", "option subject requires format avro, json or protobuf, without a descriptor or a source,")
-	case !usable || st.Connector != nil || st.Made != nil || format == formats.JSON && st.Declared() && !explicit:
+		return nil, nil, st.Src.Fail(named.At, syntax.StateParameter, "", "option subject requires format avro, json or protobuf, without a source,")
+	case !usable || hasDescriptor || hasProto || st.Connector != nil || st.Made != nil || format == formats.JSON && st.Declared() && !explicit:
 		return st, nil, nil
 	}
 	topic := st.Name
@@ -68,7 +70,7 @@ func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, ou
 		notice := fmt.Sprintf("subject %q does not exist in the schema registry, so no reader schema supplies defaults", name)
 		return st.WithOption(syntax.OptionSubject, name), nil, out.Notice("00000", notice)
 	case subject == nil && st.Declared() && format == formats.Protobuf:
-		return nil, nil, st.Src.Fail(at, syntax.StateParameter, "", "format protobuf needs the options descriptor and message, or subject %q in the schema registry,", name)
+		return nil, nil, st.Src.Fail(at, syntax.StateParameter, "", "format protobuf needs the option proto or descriptor, or subject %q in the schema registry,", name)
 	case subject == nil && st.Declared():
 		return nil, nil, st.Src.Fail(at, syntax.StateNoObject, "", "subject %q does not exist in the schema registry", name)
 	case subject == nil:
@@ -77,15 +79,16 @@ func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, ou
 	case hasFormat && subject.Format != format:
 		return nil, nil, st.Src.Fail(at, syntax.StateParameter, "write format = '"+subject.Format+"'", "the latest schema of subject %q is not of format %s", name, format)
 	}
-	if st, err = withSubject(st.WithFormat(subject.Format).WithOption(syntax.OptionSubject, name), subject); err != nil {
+	filled, err := withSubject(st.WithFormat(subject.Format).WithOption(syntax.OptionSubject, name), subject, key)
+	if err != nil {
 		return nil, nil, st.Src.Fail(at, syntax.StateParameter, "", "subject %q: %v", name, err)
 	}
-	return st, subject, nil
+	return filled, subject, nil
 }
 
 // tableFromSubject is fromSubject for a table.
 func (sb *subjects) tableFromSubject(ctx context.Context, st *syntax.CreateTable, out result.Output) (*syntax.CreateTable, *Subject, error) {
-	stream, subject, err := sb.fromSubject(ctx, &st.CreateStream, out)
+	stream, subject, err := sb.fromSubject(ctx, &st.CreateStream, st.PrimaryKey(), out)
 	if err != nil || stream == &st.CreateStream {
 		return st, nil, err
 	}
@@ -95,20 +98,19 @@ func (sb *subjects) tableFromSubject(ctx context.Context, st *syntax.CreateTable
 }
 
 // withSubject fills in the columns and the protobuf descriptor.
-func withSubject(st *syntax.CreateStream, subject *Subject) (*syntax.CreateStream, error) {
-	message, _ := st.Option("message")
-	if !st.Declared() {
-		columns, err := subject.Schema.Columns(message.Value)
+func withSubject(st *syntax.CreateStream, subject *Subject, key []string) (*syntax.CreateStream, error) {
+	if subject.Format == formats.Protobuf {
+		set, err := subject.Schema.Descriptor()
 		if err != nil {
-			return st, err
+			return nil, err
 		}
-		st = st.WithColumns(columns)
+		return define.WithMessage(st.WithOption(syntax.OptionDescriptor, base64.StdEncoding.EncodeToString(set)), key)
 	}
-	if subject.Format != formats.Protobuf {
+	if st.Declared() {
 		return st, nil
 	}
-	set, name, err := subject.Schema.Descriptor(message.Value)
-	return st.WithOption("descriptor", base64.StdEncoding.EncodeToString(set)).WithOption("message", name), err
+	columns, err := subject.Schema.Columns()
+	return st.WithColumns(columns), err
 }
 
 // pinSubject gives an Avro definition its reader and writer schema. Without a subject, SQL writes with a schema that is generated from the columns.
@@ -196,6 +198,8 @@ func applyToColumns(def *millracev1.Stream, changes []*internalv1.ColumnChange) 
 			def.Columns = slices.Delete(def.Columns, at, at+1)
 		case ch.GetRename() != "" && index(ch.GetRename()) < 0:
 			def.Columns[at].Name = ch.GetRename()
+		case ch.GetConvert() != nil:
+			def.Columns[at].Type, def.Columns[at].Declared = ch.GetConvert().Type, ch.GetConvert().Declared
 		case redeclared:
 			def.Columns[at].Declared = ch.GetSetDeclared()
 		case ch.GetBecome() != "" && index(ch.GetBecome()) >= 0:

@@ -43,7 +43,7 @@ func (m *migration) alterRelation(ctx context.Context, o object) error {
 		return m.dropFirst(o, a.fixedDifference()+" cannot be altered", a.have.ID)
 	}
 	for _, step := range []func(*alteration, context.Context) error{
-		(*alteration).dropColumns, (*alteration).changeColumns, (*alteration).changeConstraints, (*alteration).setOptions, (*alteration).setDelay,
+		(*alteration).dropColumns, (*alteration).setMessage, (*alteration).changeColumns, (*alteration).changeConstraints, (*alteration).setOptions, (*alteration).setDelay,
 		(*alteration).setRetention,
 	} {
 		if err := step(m.alteration(o), ctx); err != nil {
@@ -98,6 +98,8 @@ func (a *alteration) fixedDifference() string {
 		_, alterable := alterableOptions[name]
 		if name == syntax.OptionIdle || name == syntax.OptionMaxBehind {
 			alterable = a.canChangeTimeRules()
+		} else if name == syntax.OptionDescriptor || name == syntax.OptionMessage {
+			alterable = a.have.Stream.Log == 0
 		}
 		if !alterable && have[name] != want[name] {
 			return "its option " + name
@@ -153,6 +155,25 @@ func (a *alteration) dropColumns(ctx context.Context) error {
 	return a.alter(ctx, actions, losses...)
 }
 
+// setMessage gives a protobuf stream or table its desired message, which its new columns need.
+func (a *alteration) setMessage(ctx context.Context) error {
+	have, want := optionsOf(a.have), optionsOf(a.want)
+	if have[syntax.OptionDescriptor] == want[syntax.OptionDescriptor] && have[syntax.OptionMessage] == want[syntax.OptionMessage] {
+		return nil
+	}
+	var options []string
+	for _, name := range []string{syntax.OptionSubject, syntax.OptionMessage, syntax.OptionDescriptor} {
+		if want[name] != "" {
+			options = append(options, name+" = "+want[name])
+		}
+	}
+	if err := a.add(ctx, a.object, "ALTER "+reference(a.desired.Snapshot, a.object)+" SET ("+strings.Join(options, ", ")+")"); err != nil {
+		return err
+	}
+	a.note(a.object, actionAlter, "use the new version of message "+a.want.Stream.Message)
+	return nil
+}
+
 func (a *alteration) changeColumns(ctx context.Context) error {
 	var actions, losses []string
 	var readers []uint64 // of the columns that change their type
@@ -174,7 +195,7 @@ func (a *alteration) changeColumns(ctx context.Context) error {
 			changes = slices.Insert(changes, 0, "TYPE "+to)
 			readers, a.dropsFrom = append(readers, a.box.ddl().ColumnReaders(a.have, f.Name)...), append(a.dropsFrom, a.have.ID)
 			// A narrower integer or text type is validated. Other types round.
-			if rewrites || was.Type == is.Type && is.Declared != "" && f.Type != record.BigInt && f.Type != record.Text && !keepsDigits(a.have.Columns[a.have.Columns.Index(f.Name)], f) {
+			if rewrites || was.Type == is.Type && is.Declared != "" && f.Type.Elem() != record.Row && f.Type != record.BigInt && f.Type != record.Text && !keepsDigits(a.have.Columns[a.have.Columns.Index(f.Name)], f) {
 				losses = append(losses, fmt.Sprintf("the precision of column %q, if its new type rounds values", f.Name))
 			}
 		}

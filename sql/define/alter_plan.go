@@ -348,12 +348,14 @@ func (x *alteration) addChecks() error {
 func (x *alteration) options() error {
 	for _, o := range x.s.Options {
 		switch o.Name {
-		case syntax.OptionSubject:
-			switch {
-			case x.obj.Stream.Format != formats.Avro || o.Value == "":
-				return x.s.Src.Fail(o.At, syntax.StateParameter, "", "option subject requires a subject name and a stream or table with format avro")
+		case syntax.OptionSubject, syntax.OptionProto, syntax.OptionDescriptor, syntax.OptionMessage:
+			switch format := x.obj.Stream.Format; {
+			case o.Name == syntax.OptionSubject && (format != formats.Avro && format != formats.Protobuf || o.Value == ""):
+				return x.s.Src.Fail(o.At, syntax.StateParameter, "", "option subject requires a subject name and a stream or table with format avro or protobuf")
+			case o.Name != syntax.OptionSubject && format != formats.Protobuf:
+				return x.s.Src.Fail(o.At, syntax.StateParameter, "", "option %s requires a stream or table with format protobuf", o.Name)
 			case x.obj.Stream.Log != 0:
-				return x.s.Src.Unsupported(o.At, "drop the stream and create it again", "changing the subject of a stream that reads a topic is not supported")
+				return x.s.Src.Unsupported(o.At, "drop the stream and create it again", "changing the %s of a stream that reads a topic is not supported", o.Name)
 			}
 		case syntax.OptionQuietAfter:
 			us, err := x.s.Src.QuietAfter(o)

@@ -102,8 +102,8 @@ func (x *alteration) checkDefault(a *syntax.ColumnAction) error {
 	return nil
 }
 
-// convertsOnRead reports whether a column gets another type while its records stay as they are. A table does so only for the sake of its views,
-// and only if no rule of the table uses the column.
+// convertsOnRead reports whether a column gets another type while its records stay as they are. A table does so only for the sake of its views or to
+// extend a STRUCT, and only if no rule of the table uses the column.
 func (x *alteration) convertsOnRead(a *syntax.ColumnAction, at int) bool {
 	s, i := x.obj.Stream, x.obj.Columns.Index(a.Name)
 	if i < 0 || slices.Contains(x.typed, a.Name) || a.Expr != (syntax.Span{}) || a.User != nil || a.JSON ||
@@ -113,7 +113,8 @@ func (x *alteration) convertsOnRead(a *syntax.ColumnAction, at int) bool {
 	if users, err := generatedFrom(x.obj, a.Name); err != nil || len(users) > 0 || s.Columns[i].Generated != "" {
 		return false
 	}
-	return x.obj.Kind == syntax.ObjectStream || x.s.ConvertsOnRead && x.converts(a, at) &&
+	extends := a.Limit.Extends(x.columns[at].Declared) // no cast does that
+	return x.obj.Kind == syntax.ObjectStream || (x.s.ConvertsOnRead || extends) && x.converts(a, at) &&
 		!slices.ContainsFunc(x.checks, func(c *millracev1.Check) bool { return slices.Contains(c.Columns, a.Name) }) &&
 		!slices.ContainsFunc(x.obj.Uniques, func(u sql.Unique) bool {
 			return slices.Contains(u.Columns, i) || slices.Contains(u.Where.GetColumns(), a.Name)

@@ -1,15 +1,9 @@
 package define
 
 import (
-	"encoding/base64"
-	"encoding/hex"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protodesc"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/descriptorpb"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -78,13 +72,9 @@ func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) 
 	if err := setWatermark(s, out); err != nil {
 		return nil, err
 	}
-	var message *syntax.Option
-	for i, o := range s.Options {
+	for _, o := range s.Options {
 		if err := setStreamOption(s, out, o); err != nil {
 			return nil, err
-		}
-		if o.Name == "message" {
-			message = &s.Options[i]
 		}
 	}
 	if !table {
@@ -92,16 +82,20 @@ func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) 
 			return nil, err
 		}
 	}
-	if err := checkProtobuf(s, out, message); err != nil {
-		return nil, err
+	reading := record.NewestReading()
+	subject, hasSubject := s.Option(syntax.OptionSubject)
+	if out.Format == formats.Protobuf {
+		reading.ProtobufDefaults, reading.ProtobufRegistry = true, hasSubject
 	}
-	if out.Format == formats.Avro {
-		subject, _ := s.Option(syntax.OptionSubject)
+	if out.Format == formats.Avro || reading.ProtobufRegistry {
 		out.Avro = &millracev1.Avro{Subject: subject.Value}
+	}
+	if err := setMessage(s, out); err != nil {
+		return nil, err
 	}
 	if out.Source == nil && out.Format != formats.Raw {
 		var err error
-		if out.Reading, err = s.Src.Reading(record.NewestReading(), s.Options); err != nil {
+		if out.Reading, err = s.Src.Reading(reading, s.Options); err != nil {
 			return nil, err
 		}
 	}
@@ -111,11 +105,7 @@ func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) 
 		}
 	}
 	if _, err := formats.NewDecoder(out, nil); err != nil {
-		pos := s.NameAt
-		if message != nil {
-			pos = message.ValueAt
-		}
-		return nil, src.LiteralError(pos, err)
+		return nil, src.LiteralError(s.NameAt, err)
 	}
 	return out, nil
 }
@@ -197,10 +187,6 @@ func setStreamOption(s *syntax.CreateStream, out *millracev1.Stream, o syntax.Op
 		out.QuietAfterUs, err = src.QuietAfter(o)
 	case "retention_bytes":
 		out.RetentionBytes, err = src.ByteCount(o)
-	case "descriptor":
-		out.DescriptorSet, err = binaryOption(src, o)
-	case "message":
-		out.Message = strings.TrimPrefix(o.Value, ".")
 	}
 	return err
 }
@@ -215,61 +201,6 @@ func checkKey(s *syntax.CreateStream, name string, pos int) error {
 		return s.Src.Fail(pos, syntax.StateMismatch, "choose another column", "column %q cannot be the key, because equal values of type %s can have different representations", col.Name, col.Type)
 	}
 	return nil
-}
-
-// binaryOption reads base64, or hexadecimal after \x.
-func binaryOption(s *syntax.Source, o syntax.Option) ([]byte, error) {
-	text := strings.Join(strings.Fields(o.Value), "")
-	if h, ok := strings.CutPrefix(text, `\x`); ok {
-		if b, err := hex.DecodeString(h); err == nil {
-			return b, nil
-		}
-	} else if b, err := base64.StdEncoding.DecodeString(text); err == nil {
-		return b, nil
-	}
-	return nil, s.Fail(o.ValueAt, syntax.StateParameter, `write base64, or \x and hexadecimal digits`, "malformed %s", o.Name)
-}
-
-// checkProtobuf holds the descriptor set, the message and the format against each other.
-func checkProtobuf(s *syntax.CreateStream, out *millracev1.Stream, message *syntax.Option) error {
-	src := s.Src
-	if out.Format != "protobuf" {
-		if len(out.DescriptorSet) > 0 || out.Message != "" {
-			return src.Fail(s.Options[0].At, syntax.StateParameter, "add format = 'protobuf'", "options descriptor and message require format protobuf, not %s", out.Format)
-		}
-		return nil
-	}
-	pos := s.Options[0].At
-	if len(out.DescriptorSet) == 0 || message == nil {
-		return src.Fail(pos, syntax.StateParameter, "", "format protobuf needs the options descriptor and message")
-	}
-	set := &descriptorpb.FileDescriptorSet{}
-	if err := proto.Unmarshal(out.DescriptorSet, set); err != nil {
-		return src.Fail(pos, syntax.StateParameter, "generate it with protoc --include_imports --descriptor_set_out", "descriptor is not a FileDescriptorSet")
-	}
-	files, err := protodesc.NewFiles(set)
-	if err != nil {
-		return src.Fail(pos, syntax.StateParameter, "generate it with protoc --include_imports --descriptor_set_out", "descriptor is invalid (%v)", err)
-	}
-	d, err := files.FindDescriptorByName(protoreflect.FullName(out.Message))
-	if _, ok := d.(protoreflect.MessageDescriptor); err != nil || !ok {
-		return src.Fail(message.ValueAt, syntax.StateNoObject, syntax.Suggest(out.Message, messageNames(files)), "unknown message %q in the descriptor", out.Message)
-	}
-	return nil
-}
-
-func messageNames(files interface {
-	RangeFiles(func(protoreflect.FileDescriptor) bool)
-}) []string {
-	var out []string
-	files.RangeFiles(func(f protoreflect.FileDescriptor) bool {
-		for i := range f.Messages().Len() {
-			out = append(out, string(f.Messages().Get(i).FullName()))
-		}
-		return true
-	})
-	slices.Sort(out)
-	return out
 }
 
 // TableOf validates CREATE TABLE, and returns the definition of the table's log with ID 0. Errors are those of StreamOf, and 42P16 for a second primary

@@ -24,7 +24,11 @@ type Transcoder struct {
 func newTranscoderTo(def *millracev1.Stream, from string) (*Transcoder, error) {
 	twin := proto.Clone(def).(*millracev1.Stream)
 	twin.Format, twin.DescriptorSet, twin.Message = from, nil, ""
-	return NewTranscoder(twin, def)
+	t, err := NewTranscoder(twin, def)
+	if err == nil {
+		t.enc.UnsetNulls()
+	}
+	return t, err
 }
 
 // NewTranscoder returns a Transcoder between two definitions with the same columns.

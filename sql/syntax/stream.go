@@ -238,6 +238,9 @@ const (
 	OptionRetention      = "retention"
 	OptionRetentionBytes = "retention_bytes"
 	OptionSubject        = "subject" // of the schema registry
+	OptionProto          = "proto"   // the text of a .proto file
+	OptionDescriptor     = "descriptor"
+	OptionMessage        = "message"
 )
 
 // MaxPartitions bounds the partitions of a stream.

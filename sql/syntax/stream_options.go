@@ -63,10 +63,12 @@ func (s *Source) QuietAfter(o Option) (int64, error) {
 // minQuietAfter, in microseconds, is more than a healthy stream's records are under way.
 const minQuietAfter = 1_000_000
 
-// Reading returns how records are read that were read as old says, once the options are set; other options are passed over. Version 1 is nil.
+// Reading returns how records are read that were read as old says, once the options are set; other options are passed over. Version 1 is nil,
+// except for protobuf.
 func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1.Reading, error) {
 	r := &millracev1.Reading{TimeUnit: old.GetTimeUnit(), DateOrder: old.GetDateOrder(), AvroReader: old.GetAvroReader(), AvroWriter: old.GetAvroWriter()}
 	r.Altitudes, r.ShortestReals = old.GetAltitudes(), old.GetShortestReals()
+	r.ProtobufDefaults, r.ProtobufRegistry = old.GetProtobufDefaults(), old.GetProtobufRegistry()
 	version, at := record.ReadingVersion(old), -1
 	for _, o := range options {
 		switch o.Name {
@@ -94,6 +96,9 @@ func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1
 	}
 	if at >= 0 && r.TimeUnit+r.DateOrder != "" {
 		return nil, s.Fail(at, StateParameter, "write SET (reading = 3, ...)", "options time_unit and date_order require reading = 2 or higher")
+	}
+	if r.ProtobufDefaults {
+		return r, nil
 	}
 	return nil, nil
 }

@@ -58,6 +58,8 @@ var benchmarks = []benchmark{
 		dir: "test/oracles/tpc", presets: "-run ^TestSystemTPCHAfterLoad$ -scale 0.2"},
 	{name: "joins", summary: "the state and the CPU time of a star, of a lookup, and of skewed keys on three and six nodes; three minutes; -peers adds the star on DBSP, and needs Rust",
 		dir: "test/features/joins", presets: "-run ^TestBench"},
+	{name: "formats", summary: "CPU time for each record from the socket to a view: JSON and protobuf, by Kafka and by plain gRPC (2 minutes)",
+		dir: "test/features/topics", presets: "-bench Formats -benchtime 3000000x -count 3"},
 	{name: "tpchviews", summary: "TPC-H as views, under deletions and insertions; -scale, -queries, -orders, -rounds; -peers adds Flink, and needs a JDK and Maven; -upserts, -flink",
 		dir: "test/oracles/tpc", presets: "-run ^TestSystemTPCHViews$ -scale 1"},
 	{name: "metrics", summary: "ingestion, size, dashboard queries and memory beside Prometheus; 45 minutes; needs 8 GB of memory; -series, -scrapes, -peer=false",

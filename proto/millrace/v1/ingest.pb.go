@@ -410,7 +410,7 @@ type Stream struct {
 	Topic            *Topic       `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`                                                  // absent: the stream has the cluster's original partition count, and partition i is in cluster partition i
 	// The id of the stream whose records these columns are read from; 0: the stream has records of its own.
 	Log       uint64 `protobuf:"varint,22,opt,name=log,proto3" json:"log,omitempty"`
-	Avro      *Avro  `protobuf:"bytes,23,opt,name=avro,proto3" json:"avro,omitempty"`            // set for format avro
+	Avro      *Avro  `protobuf:"bytes,23,opt,name=avro,proto3" json:"avro,omitempty"`            // set for format avro, and for format protobuf with a subject
 	Truncated bool   `protobuf:"varint,24,opt,name=truncated,proto3" json:"truncated,omitempty"` // TRUNCATE has been used, so the logs may lack their first records although retention is unlimited
 	// How far the watermark may lag behind the tick, microseconds. 0: no bound.
 	MaxBehindUs int64 `protobuf:"varint,25,opt,name=max_behind_us,json=maxBehindUs,proto3" json:"max_behind_us,omitempty"`
@@ -808,9 +808,10 @@ func (x *Avro) GetFull() bool {
 type AvroSchema struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`                             // empty: the schema with this ID is not an Avro schema
-	References    []string               `protobuf:"bytes,3,rep,name=references,proto3" json:"references,omitempty"`                 // the schemas that it refers to, each after its own references
-	AfterTick     uint64                 `protobuf:"varint,4,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"` // records up to this tick were appended before the ID was registered, and stay dead letters
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`                                        // empty: the schema with this ID is not an Avro schema
+	References    []string               `protobuf:"bytes,3,rep,name=references,proto3" json:"references,omitempty"`                            // the schemas that it refers to, each after its own references
+	AfterTick     uint64                 `protobuf:"varint,4,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"`            // records up to this tick were appended before the ID was registered, and stay dead letters
+	DescriptorSet []byte                 `protobuf:"bytes,5,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"` // of a protobuf schema, for a stream of that format; the schema's own file is the last one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -871,6 +872,13 @@ func (x *AvroSchema) GetAfterTick() uint64 {
 		return x.AfterTick
 	}
 	return 0
+}
+
+func (x *AvroSchema) GetDescriptorSet() []byte {
+	if x != nil {
+		return x.DescriptorSet
+	}
+	return nil
 }
 
 // AvroGap is a range of schema IDs that were not registered when the records up to a tick were appended.
@@ -1112,8 +1120,12 @@ type Reading struct {
 	AvroWriter    uint32 `protobuf:"varint,6,opt,name=avro_writer,json=avroWriter,proto3" json:"avro_writer,omitempty"`          // ID of the schema in Stream.avro that SQL writes records with
 	Altitudes     bool   `protobuf:"varint,7,opt,name=altitudes,proto3" json:"altitudes,omitempty"`                              // GeoJSON positions may have altitudes, which are dropped; otherwise such records do not decode
 	ShortestReals bool   `protobuf:"varint,8,opt,name=shortest_reals,json=shortestReals,proto3" json:"shortest_reals,omitempty"` // a REAL is always the shortest number that identifies it; otherwise a number that it holds exactly keeps its digits
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Absent protobuf fields have their declared defaults, JSONB includes defaults, and a serializer's prefix counts in any record. Otherwise the
+	// records are read as in 0.5.0.
+	ProtobufDefaults bool `protobuf:"varint,9,opt,name=protobuf_defaults,json=protobufDefaults,proto3" json:"protobuf_defaults,omitempty"`
+	ProtobufRegistry bool `protobuf:"varint,10,opt,name=protobuf_registry,json=protobufRegistry,proto3" json:"protobuf_registry,omitempty"` // the schema ID in the prefix of a protobuf record is one of the cluster's registry
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Reading) Reset() {
@@ -1202,14 +1214,31 @@ func (x *Reading) GetShortestReals() bool {
 	return false
 }
 
+func (x *Reading) GetProtobufDefaults() bool {
+	if x != nil {
+		return x.ProtobufDefaults
+	}
+	return false
+}
+
+func (x *Reading) GetProtobufRegistry() bool {
+	if x != nil {
+		return x.ProtobufRegistry
+	}
+	return false
+}
+
 // Schema is the columns of a stream or table, and how records are read, as they were from one ALTER to the next.
 type Schema struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Columns       []*Column              `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
-	Checks        []*Check               `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
-	Reading       *Reading               `protobuf:"bytes,3,opt,name=reading,proto3" json:"reading,omitempty"`
-	MaxAheadUs    int64                  `protobuf:"varint,4,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
-	CreatedTick   uint64                 `protobuf:"varint,5,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // set if the views that were created before this tick keep reading the previous schema
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Columns     []*Column              `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	Checks      []*Check               `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
+	Reading     *Reading               `protobuf:"bytes,3,opt,name=reading,proto3" json:"reading,omitempty"`
+	MaxAheadUs  int64                  `protobuf:"varint,4,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
+	CreatedTick uint64                 `protobuf:"varint,5,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // set if the views that were created before this tick keep reading the previous schema
+	// The protobuf message from this schema on, as in Stream. Empty: that of the previous schema, or that of the Stream if no schema has one.
+	DescriptorSet []byte `protobuf:"bytes,6,opt,name=descriptor_set,json=descriptorSet,proto3" json:"descriptor_set,omitempty"`
+	Message       string `protobuf:"bytes,7,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1277,6 +1306,20 @@ func (x *Schema) GetCreatedTick() uint64 {
 		return x.CreatedTick
 	}
 	return 0
+}
+
+func (x *Schema) GetDescriptorSet() []byte {
+	if x != nil {
+		return x.DescriptorSet
+	}
+	return nil
+}
+
+func (x *Schema) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 // Check is a CHECK constraint of a table.
@@ -2154,7 +2197,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x121\n" +
 	"\aschemas\x18\x02 \x03(\v2\x17.millrace.v1.AvroSchemaR\aschemas\x12(\n" +
 	"\x04gaps\x18\x03 \x03(\v2\x14.millrace.v1.AvroGapR\x04gaps\x12\x12\n" +
-	"\x04full\x18\x04 \x01(\bR\x04full\"o\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"\x96\x01\n" +
 	"\n" +
 	"AvroSchema\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
@@ -2163,7 +2206,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"references\x18\x03 \x03(\tR\n" +
 	"references\x12\x1d\n" +
 	"\n" +
-	"after_tick\x18\x04 \x01(\x04R\tafterTick\"`\n" +
+	"after_tick\x18\x04 \x01(\x04R\tafterTick\x12%\n" +
+	"\x0edescriptor_set\x18\x05 \x01(\fR\rdescriptorSet\"`\n" +
 	"\aAvroGap\x12\x19\n" +
 	"\bfirst_id\x18\x01 \x01(\rR\afirstId\x12\x17\n" +
 	"\alast_id\x18\x02 \x01(\rR\x06lastId\x12!\n" +
@@ -2183,7 +2227,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\rR\x05first\x12\x12\n" +
 	"\x04lane\x18\x03 \x01(\rR\x04lane\x12\x1d\n" +
 	"\n" +
-	"after_tick\x18\x04 \x01(\x04R\tafterTick\"\x85\x02\n" +
+	"after_tick\x18\x04 \x01(\x04R\tafterTick\"\xdf\x02\n" +
 	"\aReading\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1b\n" +
 	"\ttime_unit\x18\x02 \x01(\tR\btimeUnit\x12\x1d\n" +
@@ -2196,14 +2240,19 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\vavro_writer\x18\x06 \x01(\rR\n" +
 	"avroWriter\x12\x1c\n" +
 	"\taltitudes\x18\a \x01(\bR\taltitudes\x12%\n" +
-	"\x0eshortest_reals\x18\b \x01(\bR\rshortestReals\"\xd8\x01\n" +
+	"\x0eshortest_reals\x18\b \x01(\bR\rshortestReals\x12+\n" +
+	"\x11protobuf_defaults\x18\t \x01(\bR\x10protobufDefaults\x12+\n" +
+	"\x11protobuf_registry\x18\n" +
+	" \x01(\bR\x10protobufRegistry\"\x99\x02\n" +
 	"\x06Schema\x12-\n" +
 	"\acolumns\x18\x01 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\x12*\n" +
 	"\x06checks\x18\x02 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
 	"\areading\x18\x03 \x01(\v2\x14.millrace.v1.ReadingR\areading\x12 \n" +
 	"\fmax_ahead_us\x18\x04 \x01(\x03R\n" +
 	"maxAheadUs\x12!\n" +
-	"\fcreated_tick\x18\x05 \x01(\x04R\vcreatedTick\"s\n" +
+	"\fcreated_tick\x18\x05 \x01(\x04R\vcreatedTick\x12%\n" +
+	"\x0edescriptor_set\x18\x06 \x01(\fR\rdescriptorSet\x12\x18\n" +
+	"\amessage\x18\a \x01(\tR\amessage\"s\n" +
 	"\x05Check\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +

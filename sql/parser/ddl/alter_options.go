@@ -23,7 +23,8 @@ func (p alterParser) setOptions() (syntax.Statement, error) {
 		if o.Name == syntax.OptionPartitions {
 			return p.alterPartitions(o, len(st.Options))
 		}
-		if changeable := append(slices.Clone(readingOptions), syntax.OptionPartitions, syntax.OptionMaxAhead, syntax.OptionMaxBehind, syntax.OptionIdle, syntax.OptionQuietAfter, syntax.OptionRetention, syntax.OptionRetentionBytes, syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter, syntax.OptionSubject); !slices.Contains(changeable, o.Name) {
+		if changeable := append(slices.Clone(readingOptions), syntax.OptionPartitions, syntax.OptionMaxAhead, syntax.OptionMaxBehind, syntax.OptionIdle, syntax.OptionQuietAfter, syntax.OptionRetention, syntax.OptionRetentionBytes, syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter, syntax.OptionSubject,
+			syntax.OptionProto, syntax.OptionDescriptor, syntax.OptionMessage); !slices.Contains(changeable, o.Name) {
 			return nil, p.Src.Unsupported(o.At, "the options that can be changed are "+strings.Join(changeable, ", "), "changing option %q is not supported", o.Name)
 		}
 	}

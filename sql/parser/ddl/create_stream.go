@@ -17,7 +17,7 @@ type streamParser struct {
 	stream *syntax.CreateStream
 }
 
-var streamOptions = []string{"format", "key", "retention", "retention_bytes", "idle", "descriptor", "message",
+var streamOptions = []string{"format", "key", "retention", "retention_bytes", "idle", syntax.OptionProto, syntax.OptionDescriptor, syntax.OptionMessage,
 	"source", "kind", "events", "rate", "event_rate", "reading", "time_unit", "date_order", syntax.OptionMaxAhead, syntax.OptionQuietAfter, syntax.OptionTopic, syntax.OptionPartitions, syntax.OptionSubject,
 	syntax.OptionMaxBehind, syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter}
 

@@ -13,7 +13,7 @@ type tableParser struct {
 	table *syntax.CreateTable
 }
 
-var tableOptions = append([]string{"format", "descriptor", "message", syntax.OptionSubject, syntax.OptionPartitions}, readingOptions...)
+var tableOptions = append([]string{"format", syntax.OptionProto, syntax.OptionDescriptor, syntax.OptionMessage, syntax.OptionSubject, syntax.OptionPartitions}, readingOptions...)
 
 func createTable(c *cursor.Cursor) (syntax.Statement, error) {
 	t := &syntax.CreateTable{CreateStream: syntax.CreateStream{Base: c.Base(), IfNotExists: acceptIfNotExists(c)}}

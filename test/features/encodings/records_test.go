@@ -93,7 +93,7 @@ type protobufValue struct {
 	message *string
 }
 
-// protobufOf is like avroOf. The format supports neither arrays nor rows.
+// protobufOf is like avroOf, for the types that are neither arrays nor rows.
 func protobufOf(v value) []protobufValue {
 	text := protobufValue{kind: descriptorpb.FieldDescriptorProto_TYPE_STRING, wire: protowire.BytesType, data: protowire.AppendString(nil, v.text)}
 	double := func() protobufValue {

@@ -138,7 +138,7 @@ func TestColumnsFromSubject(t *testing.T) {
 		message Sale { int64 id = 1; google.type.Money price = 2; optional string note = 3 [(confluent.field_meta).doc = "x"]; }`})
 	n.produce("p", framed(id, []byte{0, 8, 7, 18, 2, 16, 3}))
 	n.SQL("CREATE STREAM sales WITH (topic = 'p')")
-	n.expect("SELECT * FROM sales", `[[7 {"units": "3"} <NULL>]]`)
+	n.expect("SELECT * FROM sales", `[[7 ("",3,0) <NULL>]]`)
 	n.SQL("CREATE STREAM ids (id BIGINT) WITH (topic = 'p', format = 'protobuf', message = 'Sale')")
 	n.expect("SELECT * FROM ids", "[[7]]")
 	n.refuses("CREATE STREAM wrong WITH (topic = 'p', format = 'avro')", "is not of format avro")

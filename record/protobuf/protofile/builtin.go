@@ -1,4 +1,4 @@
-package registry
+package protofile
 
 import (
 	_ "embed"
