@@ -17,6 +17,7 @@ func (w *world) checkAll() {
 	}
 	w.checkMetrics()
 	w.checkConversions()
+	w.checkProtobuf()
 	w.checkProject()
 }
 

@@ -138,11 +138,12 @@ type model struct {
 	partitions  int
 	metrics     metricsModel
 	conversions conversionModel
+	protobuf    protobufModel
 	project     int // the seed of the applied project; 0: none
 }
 
 func (m *model) clone() *model {
-	c := &model{partitions: m.partitions, metrics: m.metrics, conversions: m.conversions, project: m.project}
+	c := &model{partitions: m.partitions, metrics: m.metrics, conversions: m.conversions, protobuf: m.protobuf, project: m.project}
 	for _, o := range m.objects {
 		copied := *o
 		c.objects = append(c.objects, &copied)

@@ -19,7 +19,7 @@ type operation struct {
 
 // operations has one family for each file ops_*.go.
 var operations = slices.Concat(
-	relationOperations, rowOperations, columnOperations, conversionOperations, constraintOperations, viewOperations, pauseOperations, policyOperations, objectOperations,
+	relationOperations, rowOperations, columnOperations, conversionOperations, protobufOperations, constraintOperations, viewOperations, pauseOperations, policyOperations, objectOperations,
 	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations,
 	projectOperations, clusterOperations, membershipOperations, diskOperations, upgradeOperations, strictOperations, verifyOperations, traceOperations,
 )
