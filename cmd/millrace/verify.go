@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -87,7 +88,7 @@ func (v *verifier) decode(b *sentRecords, dead func(line int64, why error)) {
 	now := time.Now().UnixMicro()
 	meta := formats.Meta{Schema: v.def.Schema, TimeMicros: now, Tick: ids.Tick(now)} // a tick is about the time of arrival
 	err := v.dec.Decode(b.batch.Payload(), meta, v.rows, func(at ids.Offset, _ []byte, _ bool, _ []byte, err error) { dead(b.lines[at], err) })
-	if err != nil {
+	if err != nil && !fault.HasReason(err, formats.ReasonNewSchema) { // only the cluster can fetch a schema that a record names
 		for _, line := range b.lines {
 			dead(line, err)
 		}

@@ -84,6 +84,7 @@ func (e *Encoder) appendFields(dst []byte, bindings []binding, row []record.Valu
 }
 
 // checkOverlap rejects a value that another one would replace in the message: another field of its oneof, or a STRUCT with another value at its path.
+// It also rejects the case of a oneof whose field is NULL.
 func checkOverlap(bindings []binding, row []record.Value, at int) error {
 	b := &bindings[at]
 	oneof, field := b.oneof, string(row[at].Bytes)
@@ -93,7 +94,10 @@ func checkOverlap(bindings []binding, row []record.Value, at int) error {
 	isPath := strings.Contains(b.name, ".")
 	for i := 0; i < len(bindings) && (oneof != nil || isPath); i++ {
 		switch other := &bindings[i]; {
-		case i == at || row[i].Null || other.field == nil:
+		case i == at || other.field == nil:
+		case row[i].Null && b.form == formCase && string(other.field.Name()) == field && !strings.Contains(other.name, "."):
+			return fault.SQL(fault.Invalid, "22000", "it names the field %s, whose column is NULL; set both, or neither", excerpt.Quote(field))
+		case row[i].Null:
 		case oneof != nil && oneofOf(other.field) == oneof && string(other.field.Name()) != field:
 			return fault.SQL(fault.Invalid, "22000", "oneof %s can have one field, but the row sets both %s and %s", oneof.FullName(), excerpt.Quote(field), excerpt.Quote(string(other.field.Name())))
 		case isPath && other.field == b.field && differs(b, row[at], other, row[i]):

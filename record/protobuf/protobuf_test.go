@@ -233,6 +233,7 @@ func TestRowsThatCannotBeEncoded(t *testing.T) {
 		{"id", "NULL", "NULL cannot be stored"},
 		{"paid started", "(1,EUR) {}", "can have one field"},
 		{"event paid", "started (1,EUR)", "can have one field"},
+		{"event paid", "paid NULL", "whose column is NULL"},
 		{"event", "canceled", `has no field "canceled"`},
 		{"status", "LOST", `has no value "LOST"`},
 		{"seats", "3000000000", "out of range"},

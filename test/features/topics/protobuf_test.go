@@ -160,9 +160,13 @@ func TestProtobufRecordsNameTheirSchema(t *testing.T) {
 	n.SQL("CREATE STREAM trips WITH (subject = 'trips-value', key = 'id', seal_after = 0)")
 	n.SQL("CREATE MATERIALIZED VIEW events AS SELECT id, status, event FROM trips")
 	v2 := n.register("trips-value", object{"schemaType": "PROTOBUF", "schema": tripV2})
+	v3 := n.register("other-value", object{"schemaType": "PROTOBUF", "schema": tripV1 + " message Other {}"})
 	first, money := []byte{0}, []byte{2, 2, 8, 1} // the positions of Trip and Money in the file, and a Money
 	n.produce("trips", framed(v2, slices.Concat(first, trip(t, tripV2, `id: "a" status: LOST canceled: "rain"`))), framed(v1, money), framed(999, first))
-	n.appendPlain(t, "trips", framed(v2, slices.Concat(first, trip(t, tripV2, `id: "b" canceled: ""`))), trip(t, tripV1, `id: "c" started: ""`))
+	n.appendPlain(t, "trips", framed(v2, slices.Concat(first, trip(t, tripV2, `id: "b" canceled: ""`))))
+	file := filepath.Join(t.TempDir(), "trips.bin") // with a schema that the stream has not met yet
+	n.must(os.WriteFile(file, protowire.AppendBytes(nil, framed(v3, slices.Concat(first, trip(t, tripV1, `id: "c" started: ""`)))), 0o644))
+	n.MustCommand("send", "trips", file, "--delimited")
 	n.SQL("ALTER STREAM trips ADD COLUMN city TEXT")
 	n.produce("trips", framed(v2, slices.Concat(first, trip(t, tripV2, `id: "d" city: "Ulm"`))), framed(v1, slices.Concat(first, trip(t, tripV1, `id: "e"`))))
 	check := func(n *node) {
