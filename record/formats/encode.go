@@ -73,7 +73,10 @@ func NewEncoder(s *millracev1.Stream) (*Encoder, error) {
 		for i := range cols {
 			fields[i] = cols[i].Field
 		}
-		if e.pb, err = protobuf.NewEncoder(fields, m, e.reads); err != nil {
+		if e.pb, err = protobuf.NewEncoder(fields, m, e.reads); err == nil && len(s.PrimaryKey) > 0 {
+			err = e.pb.RequireDerived()
+		}
+		if err != nil {
 			return nil, err
 		}
 	case Raw:

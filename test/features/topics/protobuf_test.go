@@ -202,6 +202,18 @@ func TestProtobufTable(t *testing.T) {
 	}
 }
 
+// Constraints see the values that a table stores, also in the columns that follow from others.
+func TestProtobufTableChecksDerivedColumns(t *testing.T) {
+	n := start(t)
+	n.SQL(`CREATE TABLE trips (id TEXT PRIMARY KEY, event TEXT UNIQUE, started TEXT, fare STRUCT<cents BIGINT>, "fare.cents" BIGINT CHECK ("fare.cents" > 0))
+		WITH (proto = $$%s$$)`, tripV1)
+	n.SQL("INSERT INTO trips VALUES ('a', 'started', 'x', ROW(1), 1), ('b', NULL, NULL, NULL, NULL)")
+	n.refuses("INSERT INTO trips (id, started) VALUES ('c', 'y')", `make it "started"`)
+	n.refuses("INSERT INTO trips (id, event, started) VALUES ('c', 'started', 'y')", "unique")
+	n.refuses("UPDATE trips SET fare = ROW(0) WHERE id = 'b'", `make it "0"`)
+	n.expect("SELECT id, event, fare FROM trips ORDER BY id", "[[a started (1)] [b <NULL> <NULL>]]")
+}
+
 func TestProtobufByCommandsAndHTTP(t *testing.T) {
 	n := start(t)
 	dir := t.TempDir()
