@@ -212,12 +212,23 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request, name string, f *Fau
 		fail(w, http.StatusNotFound, "NoSuchKey")
 		return
 	}
-	http.ServeContent(w, r, name, time.Now(), bytes.NewReader(content))
 	if r.Header.Get("Range") != "" {
-		n, _ := strconv.ParseInt(w.Header().Get("Content-Length"), 10, 64)
-		s.RangedReads.Add(1)
-		s.RangedBytes.Add(n)
+		w = rangeCounter{w, s}
 	}
+	http.ServeContent(w, r, name, time.Now(), bytes.NewReader(content))
+}
+
+// rangeCounter counts a response before it is sent, so that a test which has seen its effect also sees it counted.
+type rangeCounter struct {
+	http.ResponseWriter
+	server *Server
+}
+
+func (c rangeCounter) WriteHeader(status int) {
+	n, _ := strconv.ParseInt(c.Header().Get("Content-Length"), 10, 64)
+	c.server.RangedReads.Add(1)
+	c.server.RangedBytes.Add(n)
+	c.ResponseWriter.WriteHeader(status)
 }
 
 func (s *Server) list(w http.ResponseWriter, prefix string) {
