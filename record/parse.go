@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"math"
 	"strconv"
@@ -147,7 +148,7 @@ func isZero(s string) bool {
 
 // CheckText returns an error unless s is UTF-8 without NUL, which is all that PostgreSQL's text can hold.
 func CheckText(s []byte) error {
-	if len(s) <= 32 && isPlainASCII(s) { // for most values, the two calls below cost more than their work
+	if len(s) <= 128 && isPlainASCII(s) { // for most values, the two calls below cost more than their work
 		return nil
 	}
 	if !utf8.Valid(s) {
@@ -161,11 +162,22 @@ func CheckText(s []byte) error {
 
 // isPlainASCII reports whether s is ASCII without a zero byte.
 func isPlainASCII(s []byte) bool {
-	var all byte
-	for _, c := range s {
-		all |= c | (c - 1)
+	const ones, highs = 0x0101010101010101, 0x8080808080808080
+	if len(s) < 8 {
+		var all byte
+		for _, c := range s {
+			all |= c | (c - 1)
+		}
+		return all < utf8.RuneSelf
 	}
-	return all < utf8.RuneSelf
+	// Subtracting sets the high bit of a zero byte. The last word may overlap the others.
+	w := binary.LittleEndian.Uint64(s[len(s)-8:])
+	all := w | (w - ones)
+	for ; len(s) > 8 && all&highs == 0; s = s[8:] {
+		w = binary.LittleEndian.Uint64(s)
+		all |= w | (w - ones)
+	}
+	return all&highs == 0
 }
 
 // appendByteaText appends the bytes that s stands for in PostgreSQL's hex format (\x...) or its older escape format.

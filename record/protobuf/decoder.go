@@ -3,6 +3,8 @@ package protobuf
 import (
 	"slices"
 
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 )
@@ -33,13 +35,14 @@ type messageReader struct {
 // fieldReader is a binding that is prepared for decoding.
 type fieldReader struct {
 	location
-	form   form
-	list   bool
-	wanted bool
-	merge  bool // it is a message
-	at     int
-	scalar *scalar
-	absent record.Value
+	form     form
+	list     bool
+	wanted   bool
+	merge    bool // it is a message
+	at       int
+	verbatim record.Type // BigInt or Text if the wire has the value as it is, which is the most common case
+	scalar   *scalar
+	absent   record.Value
 
 	name     string
 	typ      record.Type
@@ -73,6 +76,9 @@ func (d *Decoder) addField(r *messageReader, b *binding, at int, wanted bool) in
 	case formScalar:
 		f.scalar = newScalar(b.field, b.typ)
 		f.size += f.scalar.enum.longest()
+		if k := f.scalar.kind; !b.list && (k == protoreflect.Int64Kind && b.typ == record.BigInt || k == protoreflect.StringKind && b.typ == record.Text) {
+			f.verbatim = b.typ
+		}
 	case formCase:
 		f.cases = caseNames(b.oneof)
 		f.size += f.cases.longest()
@@ -132,6 +138,11 @@ func (d *Decoder) readMessage(r *messageReader, b []byte, out []record.Value) (*
 		}
 		var err error
 		switch v.Null = false; {
+		case f.verbatim == record.BigInt:
+			v.Int = int64(s.bits)
+		case f.verbatim == record.Text:
+			v.Bytes = bytesAt(b, s.bits)
+			err = record.CheckText(v.Bytes)
 		case f.list:
 			err = d.readArray(f, b, s, v)
 		case f.form == formScalar && isNumber(f.wire):

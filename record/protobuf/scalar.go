@@ -107,6 +107,16 @@ func (c *converter) fromInteger(s *scalar, v *record.Value) (err error) {
 		v.Int, v.Bytes = 0, s.enum.text(&c.buf, int32(n))
 		return nil
 	}
+	if s.typ == record.TimestampTZ && c.reading != nil && n > 0 && n < 1e16 {
+		digits := 1
+		for power := int64(10); power <= n; power *= 10 {
+			digits++
+		}
+		if micros, ok := c.reading.ScaleEpoch(n, digits); ok {
+			v.Int = micros
+			return nil
+		}
+	}
 	start := len(c.buf)
 	c.buf = appendInteger(c.buf, s.kind, n)
 	switch digits := slices.Clip(c.buf[start:]); {

@@ -109,7 +109,18 @@ func (l *layout) addEntry(f protoreflect.FieldDescriptor, oneof int) {
 func (l *layout) scan(b []byte, slots []slot) error {
 	clear(slots)
 	for at := 0; at < len(b); {
-		tag, bits, next := readField(b, at)
+		// Most fields have a tag of one byte, and then a number or length of one byte. Reading those here saves a call.
+		tag, bits, next := uint64(b[at]), uint64(0x80), at+2
+		if next <= len(b) && tag-8 < 0x80-8 {
+			bits = uint64(b[at+1])
+		}
+		switch wire := protowire.Type(tag & 7); {
+		case bits < 0x80 && wire == protowire.VarintType:
+		case bits < 0x80 && wire == protowire.BytesType && next+int(bits) <= len(b):
+			bits, next = span(next, next+int(bits)), next+int(bits)
+		default:
+			tag, bits, next = readField(b, at)
+		}
 		if next < 0 {
 			return fault.SQL(fault.Invalid, "22P03", "malformed protobuf message at byte %d", at)
 		}
