@@ -240,7 +240,7 @@ func (m *migration) otherOrder(o object) string {
 // compareOrder reports the relations whose columns will be in another order than the project's, because ALTER can only append a column.
 func (m *migration) compareOrder(context.Context) error {
 	for _, o := range m.wanted {
-		if !o.hasLog() || o.implicit || m.sources[o.key()] == nil {
+		if !o.hasLog() || o.implicit || m.sources[o.key()] == nil || derivesColumns(m.sources[o.key()].parsed) {
 			continue
 		}
 		if order := m.otherOrder(o); order != "" {
@@ -250,6 +250,17 @@ func (m *migration) compareOrder(context.Context) error {
 		}
 	}
 	return nil
+}
+
+// derivesColumns reports whether a definition takes its columns from a schema, and so cannot state their order.
+func derivesColumns(s syntax.Statement) bool {
+	switch s := s.(type) {
+	case *syntax.CreateStream:
+		return len(s.Columns) == 0
+	case *syntax.CreateTable:
+		return len(s.Columns) == 0 && len(s.Likes) == 0
+	}
+	return false
 }
 
 // columnChanges returns the actions of ALTER COLUMN other than TYPE.
