@@ -30,8 +30,8 @@ RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tier
   ./cluster/commits ./cluster/ingest ./cluster/journal
 
 # Black-box tests whose nodes are the real binary with the race detector. Together they use every protocol, the audit log, alert delivery and queues.
-RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater|BankSurvivesCrashes|ShareGroupWorksOnQueue)$$' \
-  ./test/features/privileges ./test/features/queues
+RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater|BankSurvivesCrashes|ShareGroupWorksOnQueue|Worker)$$' \
+  ./test/features/privileges ./test/features/queues ./test/features/grpcapi
 
 # Tests of clusters mostly wait for ticks and timeouts, so more packages run at once than there are cores.
 JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
@@ -99,7 +99,7 @@ test-systems: test-binaries # the tests against real servers, which it installs 
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-systems-core
-test-systems-core: SYSTEM_PACKAGES = ./test/features/sdk ./connect/s3 ./connect/mysql ./connect/postgres ./test/features/privileges ./test/features/core ./connect/redis ./test/features/erasure ./connect/nats ./connect/mqtt ./cluster/backup
+test-systems-core: SYSTEM_PACKAGES = ./test/features/sdk ./test/features/grpcapi ./connect/s3 ./connect/mysql ./connect/postgres ./test/features/privileges ./test/features/core ./connect/redis ./test/features/erasure ./connect/nats ./connect/mqtt ./cluster/backup
 test-systems-core: test-systems # the part that CI runs
 
 .PHONY: test-upgrade

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestApply runs the steps of testdata/apply: each line is a command, its output what the applier did. Rewrite with
@@ -61,7 +62,7 @@ func TestApply(t *testing.T) {
 // TestEditedStream holds that an edited definition has all that there was.
 func TestEditedStream(t *testing.T) {
 	def := &internalv1.StreamDef{
-		Stream: &millracev1.Stream{Name: "s"}, CreatedTick: 1, Sql: "x", NextNumber: 2, Internal: true, Configs: map[string]string{"a": "b"}, Connector: &internalv1.Connector{Type: "pg"},
+		Stream: &streamv1.Stream{Name: "s"}, CreatedTick: 1, Sql: "x", NextNumber: 2, Internal: true, Configs: map[string]string{"a": "b"}, Connector: &internalv1.Connector{Type: "pg"},
 		Comments: map[string]string{"": "c"}, NumbersSet: 3, Uniques: []*internalv1.UniqueDef{{Id: 1}}, References: []*internalv1.ForeignKeyDef{{Id: 2}}, Temporary: &internalv1.Session{Node: "n"},
 		ConstraintComments: map[string]string{"": "k"}, KeyName: "p", ChangelogOf: 4, Widening: &internalv1.TableWidening{},
 		LaterFunctions: []*internalv1.LaterFunction{{Function: 5}}, VacuumTick: 6, JsonbColumns: []uint32{1}, UncorrectedColumns: []uint32{2}, Unmigrated: true, MaxAheadSince: 7, Renames: 8, FormerNames: []string{"f"}, TruncatedTick: 9, ForQueue: true,
@@ -193,7 +194,7 @@ func testCommand(t *testing.T, d *datadriven.TestData) *internalv1.Command {
 	case "remove":
 		cmd.Op = &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: arg(d, "id"), Force: d.HasArg("force")}}
 	case "create-stream":
-		def := &internalv1.StreamDef{Stream: &millracev1.Stream{Name: arg(d, "name"), Format: arg(d, "format"), Log: numArg(d, "log")}, Configs: configsArg(d), Connector: connectorArg(d)}
+		def := &internalv1.StreamDef{Stream: &streamv1.Stream{Name: arg(d, "name"), Format: arg(d, "format"), Log: numArg(d, "log")}, Configs: configsArg(d), Connector: connectorArg(d)}
 		if d.HasArg("partitions") {
 			def.Stream.Topic = &millracev1.Topic{Partitions: uint32(numArg(d, "partitions"))}
 		}
@@ -215,7 +216,7 @@ func testCommand(t *testing.T, d *datadriven.TestData) *internalv1.Command {
 	case "take-producer-ids":
 		cmd.Op = &internalv1.Command_TakeProducerIds{TakeProducerIds: &internalv1.TakeProducerIds{Count: uint32(numArg(d, "count"))}}
 	case "create-table":
-		log := &internalv1.StreamDef{Stream: &millracev1.Stream{Name: arg(d, "name"), PrimaryKey: listArg(d, "key")}, Connector: connectorArg(d), KeyName: arg(d, "key-name")}
+		log := &internalv1.StreamDef{Stream: &streamv1.Stream{Name: arg(d, "name"), PrimaryKey: listArg(d, "key")}, Connector: connectorArg(d), KeyName: arg(d, "key-name")}
 		for _, c := range listArg(d, "columns") {
 			log.Stream.Columns = append(log.Stream.Columns, &millracev1.Column{Name: c, Type: "bigint"})
 		}
@@ -689,5 +690,5 @@ func FuzzDecodeState(f *testing.F) {
 }
 
 func createStreamCommand(name string) *internalv1.Command {
-	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name}}}}}
+	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name}}}}}
 }

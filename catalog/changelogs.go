@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // A view's changelog is an unnamed stream. Like a topic's lane, it is moved and dropped together with its owner.
@@ -16,6 +17,9 @@ import (
 func changelogIndex(st *internalv1.ClusterState, view uint64) int {
 	return slices.IndexFunc(st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Topic.GetLaneOf() == view })
 }
+
+// HasTopic reports whether a view has a changelog for Kafka clients.
+func HasTopic(st *internalv1.ClusterState, view uint64) bool { return changelogIndex(st, view) >= 0 }
 
 func keepChanges(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.KeepChanges) error {
 	v := viewIndex(w.st, c.View)
@@ -39,7 +43,7 @@ func keepChanges(w *workingState, cmd header, res *internalv1.CommandResult, c *
 		res.ObjectId, w.changed = id, true
 		w.st.Streams = append(slices.Clip(w.st.Streams), &internalv1.StreamDef{
 			CreatedTick: cmd.Tick, Configs: map[string]string{"cleanup.policy": "compact"},
-			Stream: &millracev1.Stream{
+			Stream: &streamv1.Stream{
 				Id: id, Name: w.st.Views[v].Name, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}},
 				Topic: &millracev1.Topic{Partitions: width, ClusterPartitions: width, LaneOf: c.View},
 			},

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // columnEdit applies the changes of one ALTER statement.
@@ -18,7 +19,7 @@ type columnEdit struct {
 	st      *internalv1.ClusterState // only read
 	cmd     header
 	of      object
-	stream  *millracev1.Stream
+	stream  *streamv1.Stream
 	key     []string // a primary key that was added later
 	notices []string
 	changed bool

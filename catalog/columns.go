@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -100,7 +101,7 @@ func logToAlter(st *internalv1.ClusterState, cmd header, o object, c *internalv1
 }
 
 // alteredStream returns the edited stream with the command's columns and options, or that stream itself if nothing changes.
-func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.AlterColumns) (*millracev1.Stream, error) {
+func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.AlterColumns) (*streamv1.Stream, error) {
 	old := e.stream
 	next, err := formats.NewSchema(old, func(next *millracev1.Schema) error {
 		for _, ch := range c.Changes {
@@ -141,7 +142,7 @@ func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.Alt
 }
 
 // followColumnChanges updates the grants, keys, comments and sequences that refer to the changed columns. def already has the new columns.
-func followColumnChanges(w *workingState, cmd header, res *internalv1.CommandResult, def *internalv1.StreamDef, old *millracev1.Stream, c *internalv1.AlterColumns) error {
+func followColumnChanges(w *workingState, cmd header, res *internalv1.CommandResult, def *internalv1.StreamDef, old *streamv1.Stream, c *internalv1.AlterColumns) error {
 	for _, ch := range c.Changes {
 		if ch.GetRename() != "" || ch.GetDrop() {
 			moveColumnGrants(w.st, w.privileges, c.Name, ch.Column, ch.GetRename())
@@ -185,7 +186,7 @@ func addReplacementRows(w *workingState, cmd header, o object, def *internalv1.S
 }
 
 // pinPlans makes the views that read a stream keep its current columns, even if they restart. See formats.SchemaAsOf.
-func pinPlans(w *workingState, cmd header, s *millracev1.Stream) error {
+func pinPlans(w *workingState, cmd header, s *streamv1.Stream) error {
 	for i, v := range w.st.Views {
 		if !slices.Contains(depgraph.InputsOf(v), s.Id) {
 			continue
@@ -255,7 +256,7 @@ func withConditions(uniques []*internalv1.UniqueDef, conditions []*millracev1.Ch
 }
 
 // checkColumnsAlterable rejects a change to the columns of a raw stream or of a stream over a topic. Neither has schemas.
-func checkColumnsAlterable(s *millracev1.Stream, c *internalv1.AlterColumns) error {
+func checkColumnsAlterable(s *streamv1.Stream, c *internalv1.AlterColumns) error {
 	about := func(ch *internalv1.ColumnChange) bool { return !isOption(ch) }
 	switch {
 	case s.Log == 0 && s.Format != formats.Raw || c.Reading == nil && !slices.ContainsFunc(c.Changes, about):

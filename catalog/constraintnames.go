@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // A constraint with an index has the name of that index, so it shares the namespace of relations. A primary key has no index, but an explicit name for
@@ -76,7 +77,7 @@ func renameConstraint(w *workingState, at int, from, to string) error {
 }
 
 // renameCheck renames a CHECK constraint in the current schema. Earlier schemas stay unchanged.
-func renameCheck(s *millracev1.Stream, from, to string) {
+func renameCheck(s *streamv1.Stream, from, to string) {
 	lists := [][]*millracev1.Check{s.Checks}
 	if int(s.Schema) < len(s.Schemas) {
 		lists = append(lists, s.Schemas[s.Schema].Checks)

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // UNIQUE constraints and foreign keys are stored with a table's log, which survives ALTER. The index of a UNIQUE constraint is stored with the rows.
@@ -49,7 +50,7 @@ func constraintExists(def *internalv1.StreamDef, name string) error {
 }
 
 // checkColumnsExist returns an error if a column is missing, because a concurrent ALTER has dropped it.
-func checkColumnsExist(s *millracev1.Stream, columns []string) error {
+func checkColumnsExist(s *streamv1.Stream, columns []string) error {
 	for _, name := range columns {
 		if !slices.ContainsFunc(s.Columns, func(c *millracev1.Column) bool { return c.Name == name }) {
 			return fault.SQL(fault.NotFound, sqlUndefinedColumn, "column %q of relation %q does not exist", OneLine(name), s.Name)

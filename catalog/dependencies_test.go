@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // brokenDependency describes a reference that a command has broken, or returns "".
@@ -87,8 +88,8 @@ func BenchmarkApply(b *testing.B) {
 	for i := range 3000 {
 		id, table := st.NextObjectId, fmt.Sprint("t", i)
 		st.NextObjectId += 4
-		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Id: id, Name: fmt.Sprint("s", i), Columns: columns}},
-			&internalv1.StreamDef{Stream: &millracev1.Stream{Id: id + 1, Name: table, Columns: columns, PrimaryKey: []string{"k"}}})
+		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Id: id, Name: fmt.Sprint("s", i), Columns: columns}},
+			&internalv1.StreamDef{Stream: &streamv1.Stream{Id: id + 1, Name: table, Columns: columns, PrimaryKey: []string{"k"}}})
 		st.Views = append(st.Views, &internalv1.ViewDef{Id: id + 2, Name: table, Table: id + 1, Columns: columns},
 			&internalv1.ViewDef{Id: id + 3, Name: fmt.Sprint("v", i), DependsOn: []uint64{id, id + 2}, Columns: columns})
 	}

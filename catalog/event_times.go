@@ -3,7 +3,7 @@ package catalog
 import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -11,7 +11,7 @@ import (
 // partitions. That time depends on the logs up to the tick of the widening, so the leader records it afterwards.
 
 // UnrecordedWidening returns the tick of a stream's oldest widening whose partitions have not inherited their event times yet, or 0.
-func UnrecordedWidening(s *millracev1.Stream) ids.Tick {
+func UnrecordedWidening(s *streamv1.Stream) ids.Tick {
 	if s.WatermarkColumn == "" || s.Topic.GetLaneOf() != 0 {
 		return 0
 	}

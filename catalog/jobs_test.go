@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // jobCluster is an upgraded cluster with a table t (id).
@@ -23,7 +24,7 @@ func newJobCluster(t *testing.T) *jobCluster {
 		ClusterId: "c", PartitionCount: 1, Replicas: 1, Member: &internalv1.Member{Id: "n", Name: "n", Grpc: "n:1", Weight: 1},
 	}}})
 	c.must(&internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: &internalv1.StreamDef{
-		Stream: &millracev1.Stream{Name: "t", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}}},
+		Stream: &streamv1.Stream{Name: "t", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}}},
 	}}}})
 	c.log = c.st.Streams[0].Stream.Id
 	return c

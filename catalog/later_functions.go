@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Stored SQL text is bound at each use, so a new overload could change what it computes. Views and functions with dependencies call only the functions
@@ -59,7 +60,7 @@ func expressionsOf(s *internalv1.StreamDef) (texts []string) {
 }
 
 // keptLaterFunctions returns the entries of def for the expressions that an ALTER has neither dropped nor defined again. old is the stream before it.
-func keptLaterFunctions(def *internalv1.StreamDef, old *millracev1.Stream, changes []*internalv1.ColumnChange) (kept []*internalv1.LaterFunction) {
+func keptLaterFunctions(def *internalv1.StreamDef, old *streamv1.Stream, changes []*internalv1.ColumnChange) (kept []*internalv1.LaterFunction) {
 	current := map[string]string{} // the new texts by the old ones
 	for _, text := range expressionsOf(def) {
 		current[text] = text

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestObjectLimit checks that the higher limit applies only after the upgrade, because nodes of the previous release reject the same command.
@@ -23,7 +24,7 @@ func TestObjectLimit(t *testing.T) {
 			st.PlainViews = append(st.PlainViews, &internalv1.PlainViewDef{Id: id + 1, Name: fmt.Sprint("v", id)})
 		}
 		_, _, err := Apply(st, 1, &internalv1.Command{Version: c.version, Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-			Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: "s", Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}}}},
+			Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: "s", Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}}}},
 		}}})
 		if c.accepted && err != nil || !c.accepted && fault.KindOf(err) != fault.Exhausted {
 			t.Errorf("version %d with %d objects: got error %v", c.version, c.objects, err)

@@ -5,13 +5,14 @@ import (
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestSetNumbers: an identity column goes on with the number that it is given, and nodes can tell that what they have of the others is void.
 func TestSetNumbers(t *testing.T) {
 	a := &accessSteps{t: t, st: &internalv1.ClusterState{Version: 1, ClusterId: "c", PartitionCount: 1, NextObjectId: 1}}
 	a.ok(0, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: &internalv1.StreamDef{
-		Stream: &millracev1.Stream{Name: "t", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}}}, NextNumber: 1,
+		Stream: &streamv1.Stream{Name: "t", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}}}, NextNumber: 1,
 	}}}})
 	log := a.st.Streams[0].Stream.Id
 	take := func(count uint32, want int64) {

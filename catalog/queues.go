@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 const kindQueue = internalv1.ObjectKind_OBJECT_KIND_QUEUE
@@ -204,7 +204,7 @@ func addQueueStreams(st *internalv1.ClusterState, drop dropSet) bool {
 }
 
 // checkDeliveryTimes rejects a change of a stream's columns that could change when a queue's jobs are due, or that affects its dead letters.
-func checkDeliveryTimes(st *internalv1.ClusterState, old, next *millracev1.Stream, changes []*internalv1.ColumnChange) error {
+func checkDeliveryTimes(st *internalv1.ClusterState, old, next *streamv1.Stream, changes []*internalv1.ColumnChange) error {
 	for _, q := range st.Queues {
 		column := q.Options.GetDeliverAt()
 		removes := func(c *internalv1.ColumnChange) bool {
@@ -223,7 +223,7 @@ func checkDeliveryTimes(st *internalv1.ClusterState, old, next *millracev1.Strea
 }
 
 // columnType returns the type of a column, or "" if the stream lacks it.
-func columnType(s *millracev1.Stream, name string) string {
+func columnType(s *streamv1.Stream, name string) string {
 	for _, c := range s.Columns {
 		if c.Name == name {
 			return c.Type

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // commandSource draws commands about objects. It uses few names, so that they collide, and it plans each command against a state that may be a few
@@ -40,8 +41,8 @@ func (r *commandSource) short() string  { return oneOf(r, "x", "y") }
 func (r *commandSource) column() string { return oneOf(r, "p", "q", "r") }
 func (r *commandSource) role() string   { return oneOf(r, "ann", "bob") }
 
-func (r *commandSource) view() *internalv1.ViewDef  { return oneOf(r, r.st.Views...) }
-func (r *commandSource) stream() *millracev1.Stream { return oneOf(r, r.st.Streams...).GetStream() }
+func (r *commandSource) view() *internalv1.ViewDef { return oneOf(r, r.st.Views...) }
+func (r *commandSource) stream() *streamv1.Stream  { return oneOf(r, r.st.Streams...).GetStream() }
 
 // existing returns the name of some object in the namespace of relations.
 func (r *commandSource) existing() string {
@@ -178,7 +179,7 @@ func (r *commandSource) alteration() *internalv1.AlterColumns {
 func (r *commandSource) queue() proto.Message {
 	c := &internalv1.CreateQueue{
 		Def:         &internalv1.QueueDef{Name: r.name()},
-		DeadLetters: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: r.name(), Format: "json"}},
+		DeadLetters: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: r.name(), Format: "json"}},
 	}
 	if s := oneOf(r, r.st.Streams...); len(s.GetStream().GetPrimaryKey()) == 0 && s.GetStream().GetTopic().GetLaneOf() == 0 && !s.GetInternal() {
 		c.Def.Stream = s.GetStream().GetId()
@@ -222,22 +223,22 @@ func (r *commandSource) operations() []func() proto.Message {
 	return []func() proto.Message{
 		view, view, replace, replace, alter, alter, swap, swap, drop, drop, privileges, privileges,
 		func() proto.Message {
-			s := &millracev1.Stream{Name: r.name(), Format: "json", Columns: r.columns(), Topic: &millracev1.Topic{Partitions: oneOf[uint32](r, 2, 9)}}
+			s := &streamv1.Stream{Name: r.name(), Format: "json", Columns: r.columns(), Topic: &millracev1.Topic{Partitions: oneOf[uint32](r, 2, 9)}}
 			return &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: s, Connector: oneOf(r, nil, nil, r.connector())}}
 		},
 		func() proto.Message {
-			return &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: r.name(), Format: "json", Columns: r.columns(), Log: r.stream().GetId()}}}
+			return &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: r.name(), Format: "json", Columns: r.columns(), Log: r.stream().GetId()}}}
 		},
 		func() proto.Message {
 			of := r.view()
-			s := &millracev1.Stream{Name: r.name(), Format: "json"}
+			s := &streamv1.Stream{Name: r.name(), Format: "json"}
 			for _, c := range of.GetColumns() {
 				s.Columns = append(s.Columns, &millracev1.Column{Name: c.Name, Type: c.Type, Declared: c.Declared})
 			}
 			return &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: s, ChangelogOf: of.GetId()}}
 		},
 		func() proto.Message {
-			s := &millracev1.Stream{Name: r.name(), Format: "json", Columns: r.columns(), PrimaryKey: []string{"k"}}
+			s := &streamv1.Stream{Name: r.name(), Format: "json", Columns: r.columns(), PrimaryKey: []string{"k"}}
 			return &internalv1.CreateTable{Log: &internalv1.StreamDef{Stream: s, References: oneOf(r, nil, r.foreignKey()), Connector: oneOf(r, nil, nil, r.connector())}}
 		},
 		func() proto.Message {

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/catalog/depgraph"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Reservations of numbers do not raise the state's index, so the state that is in effect at a tick has the counters as of the last other change.
@@ -55,7 +56,7 @@ type NumberedColumn struct {
 }
 
 // NumberedColumns returns the identity columns of a stream or table, and the columns whose default calls nextval.
-func NumberedColumns(st *internalv1.ClusterState, s *millracev1.Stream) (out []NumberedColumn) {
+func NumberedColumns(st *internalv1.ClusterState, s *streamv1.Stream) (out []NumberedColumn) {
 	defaults := depgraph.Of(st).From(s.Id, depgraph.Nextval)
 	for _, c := range s.Columns {
 		counter := uint64(0)

@@ -4,13 +4,13 @@ import (
 	"testing"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 func TestSuspendRetention(t *testing.T) {
 	const at = 5_000_000
-	topic, forever := &internalv1.StreamDef{Stream: &millracev1.Stream{Name: "topic", RetentionBytes: 1}}, &internalv1.StreamDef{Stream: &millracev1.Stream{Name: "forever"}}
-	st := &internalv1.ClusterState{Streams: []*internalv1.StreamDef{topic, forever, {Internal: true, Stream: &millracev1.Stream{Name: "claims", RetentionUs: 1}}}}
+	topic, forever := &internalv1.StreamDef{Stream: &streamv1.Stream{Name: "topic", RetentionBytes: 1}}, &internalv1.StreamDef{Stream: &streamv1.Stream{Name: "forever"}}
+	st := &internalv1.ClusterState{Streams: []*internalv1.StreamDef{topic, forever, {Internal: true, Stream: &streamv1.Stream{Name: "claims", RetentionUs: 1}}}}
 	suspendRetention(st, at, true)
 	if got := SuspendedStreams(st); len(got) != 1 || got[0].Name != "topic" {
 		t.Errorf("suspended are %v", got)

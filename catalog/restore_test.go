@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // oldCluster is a catalog as a backup has it, with something of each kind that may reach other systems.
@@ -19,9 +19,9 @@ func oldCluster() *internalv1.ClusterState {
 		Version: CurrentVersion, ClusterId: "old", Index: 77, PartitionCount: 8, Replicas: 3, NextObjectId: 9, LastBroker: 3, NextProducerId: 500, TickCeiling: 1000,
 		Members: []*internalv1.Member{{Id: "gone", Name: "n1", Grpc: "10.0.0.1:7070", State: alive, Voter: true}},
 		Streams: []*internalv1.StreamDef{
-			{Stream: &millracev1.Stream{Id: 1, Name: "plain"}, NextNumber: 40},
-			{Stream: &millracev1.Stream{Id: 2, Name: "read"}, Connector: &internalv1.Connector{Type: "mqtt"}},
-			{Stream: &millracev1.Stream{Id: 8, Name: "_commits"}, Internal: true},
+			{Stream: &streamv1.Stream{Id: 1, Name: "plain"}, NextNumber: 40},
+			{Stream: &streamv1.Stream{Id: 2, Name: "read"}, Connector: &internalv1.Connector{Type: "mqtt"}},
+			{Stream: &streamv1.Stream{Id: 8, Name: "_commits"}, Internal: true},
 		},
 		Sinks:     []*internalv1.SinkDef{{Id: 3, Name: "out", Reads: 1, Connector: &internalv1.Connector{Type: "mqtt"}}},
 		Receivers: []*internalv1.ReceiverDef{{Id: 4, Name: "oncall", Type: "webhook"}},

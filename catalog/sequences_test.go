@@ -6,6 +6,7 @@ import (
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestSequences: a sequence gives out each number once, ends or begins again at its limits, and is known by its new name where DEFAULT takes its numbers.
@@ -46,7 +47,7 @@ func TestSequences(t *testing.T) {
 	a.refused("2200H", takes(up))
 
 	a.ok(0, &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: &internalv1.StreamDef{
-		Stream: &millracev1.Stream{Name: "t", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint", Default: NextvalOf("", "up")}}},
+		Stream: &streamv1.Stream{Name: "t", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint", Default: NextvalOf("", "up")}}},
 	}, Sequences: []*internalv1.SequenceDef{{Name: "down", Start: 1, Increment: 1, Min: 1, Max: 9, OwnedColumn: "id"}}}}})
 	if own := a.st.Sequences[3]; own.Name != "down1" || own.OwnedBy != a.st.Streams[0].Stream.Id {
 		t.Errorf("the column's own sequence is %v", own)

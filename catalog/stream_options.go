@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -34,7 +34,7 @@ func changesTimeRules(cmd *internalv1.Command) bool {
 }
 
 // withOptions returns a stream with the options that changes set after a tick. It returns s itself if that has them already.
-func withOptions(s *millracev1.Stream, tick uint64, changes []*internalv1.ColumnChange) (*millracev1.Stream, error) {
+func withOptions(s *streamv1.Stream, tick uint64, changes []*internalv1.ColumnChange) (*streamv1.Stream, error) {
 	next := proto.CloneOf(s)
 	for _, ch := range changes {
 		switch set := ch.What.(type) {
@@ -62,6 +62,6 @@ func withOptions(s *millracev1.Stream, tick uint64, changes []*internalv1.Column
 		return nil, fault.New(fault.Exhausted, "%q has reached the limit of %d changes to its watermark; create a new stream", s.Name, maxTimeRules)
 	}
 	next.EarlierTimeRules = append(next.EarlierTimeRules,
-		&millracev1.TimeRules{LastTick: tick, WatermarkDelayUs: s.WatermarkDelayUs, IdleUs: s.IdleUs, MaxBehindUs: s.MaxBehindUs})
+		&streamv1.TimeRules{LastTick: tick, WatermarkDelayUs: s.WatermarkDelayUs, IdleUs: s.IdleUs, MaxBehindUs: s.MaxBehindUs})
 	return next, nil
 }

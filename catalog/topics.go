@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -65,7 +66,7 @@ func addLanes(w *workingState, cmd header, def *internalv1.StreamDef, of []uint6
 		id := w.ids.take()
 		number := len(s.Topic.Lanes) + 1
 		s.Topic.Lanes = append(s.Topic.Lanes, id)
-		lane := &internalv1.StreamDef{CreatedTick: cmd.Tick, Stream: &millracev1.Stream{Id: id, Topic: &millracev1.Topic{Lane: uint32(number)}}}
+		lane := &internalv1.StreamDef{CreatedTick: cmd.Tick, Stream: &streamv1.Stream{Id: id, Topic: &millracev1.Topic{Lane: uint32(number)}}}
 		if number <= len(of) {
 			lane.Stream.Log = of[number-1]
 		}

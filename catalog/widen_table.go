@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -30,7 +31,7 @@ func IsWidening(def *internalv1.StreamDef) bool { return IsFenced(def) || Copies
 
 // MovedKeys returns a function that reports whether a key has left partition p of a table's log by a tick, so that its records there are obsolete. The
 // result is nil if the table had not been widened by then.
-func MovedKeys(log *millracev1.Stream, p ids.PartitionID, tick ids.Tick) func(key []byte) bool {
+func MovedKeys(log *streamv1.Stream, p ids.PartitionID, tick ids.Tick) func(key []byte) bool {
 	if len(log.GetTopic().GetExtents()) == 0 || len(log.PrimaryKey) == 0 {
 		return nil
 	}

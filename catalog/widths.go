@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -32,12 +33,12 @@ func ViewWidth(st *internalv1.ClusterState, v *internalv1.ViewDef) int {
 }
 
 // StreamWidth returns the width of a stream, or of a table's log.
-func StreamWidth(st *internalv1.ClusterState, s *millracev1.Stream) int {
+func StreamWidth(st *internalv1.ClusterState, s *streamv1.Stream) int {
 	return cmp.Or(int(s.GetTopic().GetPartitions()), OriginalPartitions(st))
 }
 
 // Layout returns the mapping from the partitions of a stream, or of a table's log, to the cluster's.
-func Layout(st *internalv1.ClusterState, s *millracev1.Stream) ring.Topic {
+func Layout(st *internalv1.ClusterState, s *streamv1.Stream) ring.Topic {
 	if t := s.GetTopic(); t != nil {
 		return ring.TopicOf(t)
 	}
@@ -46,7 +47,7 @@ func Layout(st *internalv1.ClusterState, s *millracev1.Stream) ring.Topic {
 }
 
 // HasPartition reports whether a log, which may be a lane, has a partition in the cluster's partition p.
-func HasPartition(st *internalv1.ClusterState, s *millracev1.Stream, p ids.PartitionID) bool {
+func HasPartition(st *internalv1.ClusterState, s *streamv1.Stream, p ids.PartitionID) bool {
 	_, ok := Layout(st, s).Partition(p, int(s.GetTopic().GetLane()))
 	return ok
 }

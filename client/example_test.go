@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // addr is a node's address, such as 127.0.0.1:7070. The examples run against a small fake cluster.
@@ -193,7 +194,7 @@ func (w withExamples) Run() int {
 
 func exampleCluster() *cluster {
 	c := startCluster(exampleTB{}, 1, 2)
-	c.addStream(&millracev1.Stream{Id: 3, Name: "bids", Format: "json", Key: "item",
+	c.addStream(&streamv1.Stream{Id: 3, Name: "bids", Format: "json", Key: "item",
 		Columns: []*millracev1.Column{{Name: "item", Type: "text"}, {Name: "price", Type: "bigint"}}})
 	c.execute = func(_ int, req *millracev1.ExecuteRequest, send func(*millracev1.ExecuteResponse) error) error {
 		switch req.Sql[:3] {

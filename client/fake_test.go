@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -48,7 +49,7 @@ type cluster struct {
 	t          testing.TB
 	partitions int
 	maxRecord  uint32
-	streams    map[string]*millracev1.Stream
+	streams    map[string]*streamv1.Stream
 
 	mu        sync.Mutex
 	logs      map[string][][]stored // by stream, partition
@@ -91,14 +92,14 @@ type node struct {
 func startCluster(t testing.TB, nodes, partitions int) *cluster {
 	c := &cluster{
 		t: t, partitions: partitions, maxRecord: 1 << 20, tick: 1000,
-		streams:   map[string]*millracev1.Stream{},
+		streams:   map[string]*streamv1.Stream{},
 		logs:      map[string][][]stored{},
 		producers: map[string]*producerState{},
 		primaries: make([]int, partitions),
 		epochs:    make([]uint64, partitions),
 	}
-	c.addStream(&millracev1.Stream{Id: 1, Name: "plain", Format: "json", Columns: []*millracev1.Column{{Name: "n", Type: "bigint"}}})
-	c.addStream(&millracev1.Stream{Id: 2, Name: "keyed", Format: "json", Key: "k",
+	c.addStream(&streamv1.Stream{Id: 1, Name: "plain", Format: "json", Columns: []*millracev1.Column{{Name: "n", Type: "bigint"}}})
+	c.addStream(&streamv1.Stream{Id: 2, Name: "keyed", Format: "json", Key: "k",
 		Columns: []*millracev1.Column{{Name: "k", Type: "bigint"}, {Name: "n", Type: "bigint"}}})
 	for i := range nodes {
 		c.states = append(c.states, "alive")
@@ -115,7 +116,7 @@ func startCluster(t testing.TB, nodes, partitions int) *cluster {
 	return c
 }
 
-func (c *cluster) addStream(s *millracev1.Stream) {
+func (c *cluster) addStream(s *streamv1.Stream) {
 	c.streams[s.Name] = s
 	c.logs[s.Name] = make([][]stored, c.partitions)
 }
@@ -251,7 +252,7 @@ func (n *node) DescribeStream(_ context.Context, req *millracev1.DescribeStreamR
 	if def == nil {
 		return nil, fault.New(fault.NotFound, "unknown stream %q", req.Stream)
 	}
-	d := &millracev1.DescribeStreamResponse{Stream: def, MaxRecordBytes: n.c.maxRecord}
+	d := &millracev1.DescribeStreamResponse{Stream: def.Public(), MaxRecordBytes: n.c.maxRecord}
 	if n.cutOff {
 		for p := range n.c.primaries {
 			d.Routes = append(d.Routes, &millracev1.Route{Partition: uint32(p), Primary: n.addr})

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
@@ -57,7 +58,7 @@ type BatchResult struct {
 type Producer struct {
 	c         *Client
 	stream    string
-	def       *millracev1.Stream
+	def       *streamv1.Stream
 	opts      producerOptions
 	maxRecord int
 
@@ -114,7 +115,7 @@ func (c *Client) Producer(ctx context.Context, stream string, opts ...ProducerOp
 		return nil, err
 	}
 	p := &Producer{
-		c: c, stream: d.Stream.GetName(), def: d.Stream, opts: o, maxRecord: int(d.MaxRecordBytes),
+		c: c, stream: d.Stream.GetName(), def: streamv1.FromPublic(d.Stream), opts: o, maxRecord: int(d.MaxRecordBytes),
 		streams: map[string]*appendStream{}, avoid: map[string]time.Time{},
 		progress: make(chan struct{}),
 		wake:     make(chan struct{}, 1), refresh: make(chan struct{}, 1), overdue: make(chan struct{}, 1),
@@ -128,7 +129,7 @@ func (c *Client) Producer(ctx context.Context, stream string, opts ...ProducerOp
 	p.spare.New = func() any { return new(batch) }
 	p.recordMemory.most = 2 * o.batchBytes
 	p.compressor = newCompressor(o.compression, &p.recordMemory)
-	if formats.HasKey(d.Stream) {
+	if formats.HasKey(p.def) {
 		if err := p.prepareKeys(); err != nil {
 			return nil, err
 		}

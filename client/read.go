@@ -22,10 +22,10 @@ type Record struct {
 	Value     []byte
 	Error     string // of a dead letter: why it doesn't decode
 	Schema    uint32 // the index in the stream's Schemas of the one that decodes the record
+	Headers   []Header
 
 	// What only records of Kafka's clients have; their Value may be nil, which is null.
-	Kafka     bool // a Kafka client has produced the record
-	Headers   []Header
+	Kafka     bool      // a Kafka client has produced the record
 	Timestamp time.Time // as the producer gave it; zero: it gave none
 }
 

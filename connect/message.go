@@ -39,13 +39,7 @@ func NewEncoder(spec SinkSpec) *Encoder { return &Encoder{spec, spec.Options.Tex
 
 // Encode makes the message of a change. It is the caller's.
 func (e *Encoder) Encode(c *Change) Message {
-	m := Message{
-		ID:      e.spec.ID + "/" + strconv.FormatUint(c.Tick, 10) + "/" + strconv.FormatUint(c.Number, 10),
-		Headers: []Header{{"tick", strconv.AppendUint(nil, c.Tick, 10)}},
-	}
-	if len(e.spec.Key) > 0 {
-		m.Key = e.key(c.Row)
-	}
+	m := e.WithoutValue(c)
 	switch {
 	case e.envelope == "debezium":
 		m.Value = e.debezium(c)
@@ -53,6 +47,18 @@ func (e *Encoder) Encode(c *Change) Message {
 		m.Value = e.change(c)
 	case !c.Delete:
 		m.Value = AppendJSON(nil, e.spec.Columns, c.Row)
+	}
+	return m
+}
+
+// WithoutValue is Encode for a caller that writes the value itself, or needs none.
+func (e *Encoder) WithoutValue(c *Change) Message {
+	m := Message{
+		ID:      e.spec.ID + "/" + strconv.FormatUint(c.Tick, 10) + "/" + strconv.FormatUint(c.Number, 10),
+		Headers: []Header{{"tick", strconv.AppendUint(nil, c.Tick, 10)}},
+	}
+	if len(e.spec.Key) > 0 {
+		m.Key = e.key(c.Row)
 	}
 	return m
 }

@@ -13,13 +13,13 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func createStream(name string) *internalv1.Command {
 	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-		Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name}},
+		Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name}},
 	}}}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -180,7 +180,7 @@ func TestLostFirstFolder(t *testing.T) {
 }
 
 func TestUntouched(t *testing.T) {
-	made := &internalv1.ClusterState{Members: []*internalv1.Member{{}}, HadBuiltIn: true, Streams: []*internalv1.StreamDef{{Internal: true, Stream: &millracev1.Stream{Name: "_problems"}}},
+	made := &internalv1.ClusterState{Members: []*internalv1.Member{{}}, HadBuiltIn: true, Streams: []*internalv1.StreamDef{{Internal: true, Stream: &streamv1.Stream{Name: "_problems"}}},
 		Views: []*internalv1.ViewDef{{Table: 1}, {Alert: &internalv1.AlertDef{BuiltIn: true}}}}
 	c := &Coordinator{}
 	if !c.untouched(made) {
@@ -189,7 +189,7 @@ func TestUntouched(t *testing.T) {
 	for _, by := range []func(*internalv1.ClusterState){
 		func(st *internalv1.ClusterState) { st.Members = append(st.Members, &internalv1.Member{}) },
 		func(st *internalv1.ClusterState) {
-			st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Name: "s"}})
+			st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Name: "s"}})
 		},
 		func(st *internalv1.ClusterState) { st.Views = append(st.Views, &internalv1.ViewDef{}) },
 		func(st *internalv1.ClusterState) { st.Access = &internalv1.Access{} },

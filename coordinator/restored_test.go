@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -19,7 +19,7 @@ func TestRestoredStarts(t *testing.T) {
 	old := &internalv1.ClusterState{
 		Version: catalog.PreviousVersion, ClusterId: "old", Index: 77, PartitionCount: 2, Replicas: 3, NextObjectId: 9, TickCeiling: 1000,
 		Partitions: []*internalv1.PartitionConfig{{Id: 0, Epoch: 4}, {Id: 1, Epoch: 4}},
-		Streams:    []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1, Name: "plain"}}},
+		Streams:    []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1, Name: "plain"}}},
 	}
 	encoded, err := catalog.EncodeState(old)
 	if err != nil {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -216,7 +216,7 @@ func (s *simulation) judgeShape(st *internalv1.ClusterState) {
 // judgeTopic looks at the lanes of a stream, or at whose lane it is, and at whose records it reads.
 func (s *simulation) judgeTopic(st *internalv1.ClusterState, x *internalv1.StreamDef) {
 	s.t.Helper()
-	find := func(id uint64) *millracev1.Stream {
+	find := func(id uint64) *streamv1.Stream {
 		for _, d := range st.Streams {
 			if d.Stream.Id == id {
 				return d.Stream

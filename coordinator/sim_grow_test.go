@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -55,7 +55,7 @@ type slot struct {
 	lane int
 }
 
-func slotsOf(st *internalv1.ClusterState, stream *millracev1.Stream) (slots []slot) {
+func slotsOf(st *internalv1.ClusterState, stream *streamv1.Stream) (slots []slot) {
 	layout := catalog.Layout(st, stream)
 	for i := range layout.Partitions {
 		p, lane := layout.Place(i)

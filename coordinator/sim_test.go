@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/mistakes"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 var (
@@ -399,7 +400,7 @@ func (s *simulation) topicCommand(name string, st *internalv1.ClusterState, cmd 
 	case 2, 3, 4:
 		cmd.Op = &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: name, Partitions: n, Set: map[string]string{"retention.ms": fmt.Sprint(n), "a": "b"}}}
 	default:
-		def := &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name, Topic: &millracev1.Topic{Partitions: n}}}
+		def := &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name, Topic: &millracev1.Topic{Partitions: n}}}
 		if len(st.Streams) > 0 && s.rng.IntN(2) == 0 {
 			def.Stream.Log = st.Streams[s.rng.IntN(len(st.Streams))].Stream.Id
 		}
@@ -423,7 +424,7 @@ func (s *simulation) connectorCommand(name string, objs []uint64, cmd *internalv
 	case 5:
 		cmd.Op = &internalv1.Command_DropConnection{DropConnection: &internalv1.DropConnection{Name: pick("c"), IfExists: lenient}}
 	case 6:
-		cmd.Op = &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name}, Connector: by}}}
+		cmd.Op = &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name}, Connector: by}}}
 	case 7:
 		cmd.Op = &internalv1.Command_AlterConnector{AlterConnector: &internalv1.AlterConnector{Name: name, Paused: &replace, Start: pick("")}}
 	default:
@@ -475,10 +476,10 @@ func (s *simulation) catalogCommand(st *internalv1.ClusterState, cmd *internalv1
 		cmd.Op = &internalv1.Command_CreatePlainView{CreatePlainView: &internalv1.CreatePlainView{Def: v, Replace: s.rng.IntN(2) == 0}}
 	case 0, 1:
 		cmd.Op = &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-			Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name}}, IfNotExists: s.rng.IntN(4) == 0}}
+			Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name}}, IfNotExists: s.rng.IntN(4) == 0}}
 	case 2:
 		cmd.Op = &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{
-			Log: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name, PrimaryKey: []string{"a"}}}}}
+			Log: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name, PrimaryKey: []string{"a"}}}}}
 	case 3:
 		v := &internalv1.ViewDef{Name: name}
 		for range s.rng.IntN(3) {

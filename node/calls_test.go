@@ -34,6 +34,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -489,7 +490,7 @@ func (v *victim) refuses(t *testing.T) {
 	view := func(def *internalv1.ViewDef) func(context.Context) error {
 		return propose(&internalv1.Command{Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: def}}})
 	}
-	stream := func(s *millracev1.Stream) func(context.Context) error {
+	stream := func(s *streamv1.Stream) func(context.Context) error {
 		return propose(&internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: s}}}})
 	}
 	for name, call := range map[string]func(context.Context) error{
@@ -510,8 +511,8 @@ func (v *victim) refuses(t *testing.T) {
 		"a view without a plan":        view(&internalv1.ViewDef{Name: "bad"}),
 		"a view whose plan is no plan": view(&internalv1.ViewDef{Name: "bad", Plan: []byte("\x00plan")}),
 		"rows of no table":             view(&internalv1.ViewDef{Name: "bad", Table: 1 << 40}),
-		"a column of no type":          stream(&millracev1.Stream{Name: "bad", Format: "json", Columns: []*millracev1.Column{{Name: "a", Type: "nothing"}}}),
-		"a stream of no format":        stream(&millracev1.Stream{Name: "bad", Format: "nothing", Columns: []*millracev1.Column{{Name: "a", Type: "text"}}}),
+		"a column of no type":          stream(&streamv1.Stream{Name: "bad", Format: "json", Columns: []*millracev1.Column{{Name: "a", Type: "nothing"}}}),
+		"a stream of no format":        stream(&streamv1.Stream{Name: "bad", Format: "nothing", Columns: []*millracev1.Column{{Name: "a", Type: "text"}}}),
 		"a state that isn't known": propose(&internalv1.Command{Op: &internalv1.Command_SetMemberState{
 			SetMemberState: &internalv1.SetMemberState{Id: v.node, State: 99}}}),
 		"what the leader alone decides": propose(&internalv1.Command{Op: &internalv1.Command_ForceMajority{

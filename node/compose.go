@@ -36,6 +36,7 @@ import (
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/connectors"
 	"github.com/millrace/millrace/service/sso"
+	"github.com/millrace/millrace/service/subscribers"
 	"github.com/millrace/millrace/service/widener"
 )
 
@@ -180,6 +181,7 @@ func (n *Node) composeWrites() {
 		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 	}
 	n.dedup = ingest.NewDeduplicator(n.appender, &n.tables)
+	n.subscribers = &subscribers.Store{Self: n.id, Applied: &n.applied, Tables: &n.tables}
 	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime.Durability(), StatementTimeout: n.cfg.StatementTimeout}
 	changes := changelog.New(n.runtime.Reader(), n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}

@@ -62,6 +62,7 @@ import (
 	"github.com/millrace/millrace/service/scrub"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
+	"github.com/millrace/millrace/service/subscribers"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/service/verifier"
 	"github.com/millrace/millrace/service/widener"
@@ -135,6 +136,7 @@ type Node struct {
 	producers   *commits.Producers
 	tables      systable.Store // filled by composeWrites, although the schema registry receives it earlier
 	dedup       *ingest.Deduplicator
+	subscribers *subscribers.Store
 	truncator   *truncate.Truncator
 	topics      *changelog.Topics
 

@@ -8,6 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/cluster/ingest"
+	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/internal/network"
@@ -63,10 +65,14 @@ func (n *Node) composeServers() {
 	n.servers.grpc, n.servers.refusing = s, grpcserver.NewRefusing()
 
 	// The services for clients.
-	millracev1.RegisterIngestServer(s, &grpcserver.Ingest{Applied: &n.applied, Auth: n.gate, Appender: n.appender})
-	millracev1.RegisterLogServer(s, &grpcserver.Log{Applied: &n.applied, Auth: n.gate, Reader: n.records})
+	millracev1.RegisterIngestServer(s, &grpcserver.Ingest{Applied: &n.applied, Auth: n.gate, Appender: ingest.Frontend{Appender: n.appender, Dedup: n.dedup}})
+	millracev1.RegisterLogServer(s, &grpcserver.Log{
+		Applied: &n.applied, Auth: n.gate, Reader: n.records, Consumers: &logreader.Consumers{Reader: n.records, Groups: n.servers.kafka, Timeout: n.cfg.StatementTimeout},
+	})
+	millracev1.RegisterQueueServer(s, &sqlservice.Queue{Sessions: n.sessions, Gate: n.gate, Scope: n.scope})
 	millracev1.RegisterSqlServer(s, &sqlservice.Service{
-		Sessions: n.sessions, Catalog: &n.applied, Follower: n.follower, Gate: n.gate, Activity: n.activity.Tracker, MaxStatementBytes: n.cfg.MaxStatementBytes,
+		Sessions: n.sessions, Catalog: &n.applied, Follower: n.follower, Subscribers: n.subscribers, Gate: n.gate, Activity: n.activity.Tracker,
+		MaxStatementBytes: n.cfg.MaxStatementBytes,
 	})
 	millracev1.RegisterClusterServer(s, cluster)
 	millracev1.RegisterBackupServer(s, &grpcserver.Backup{Backups: n.backups})

@@ -31,7 +31,7 @@ func (n *Node) composeServices() {
 	n.sources = n.newSources()
 	n.sinks = sinks.NewRunner(sinks.Deps{
 		Self: n.id, Applied: &n.applied, Startup: n.views, Scope: n.scope, Chores: &n.chores, Log: n.log,
-		Tables: &n.tables, SQL: n.sessions, Binder: n.binder, Coord: n.coord, Views: n.runtime.Durability(), Changelogs: n.sources,
+		Tables: &n.tables, SQL: n.sessions, Binder: n.binder, Coord: n.coord, Views: n.runtime.Durability(), Changelogs: n.sources, Subscribers: n.subscribers,
 		Written: &n.written, Gateway: n.gateway, Follower: n.follower, Records: n.records,
 		StatementTimeout: n.cfg.StatementTimeout, MaxStaleness: n.cfg.MaxStaleness,
 	})

@@ -55,7 +55,7 @@ func (n *Node) sessionConfig() session.Config {
 		Log: n.log, Catalog: &n.applied, Statements: statements, Follower: n.follower, Fanout: n.fanout, Lifetime: n.scope, Member: n.coord, Auditor: n.audit, Metrics: n.metrics,
 		Engine: engine, Tables: &n.tables, Cluster: cluster, Registry: sessionRegistry{n.registry}, Stats: n.stats, Census: n.stats, Monitor: sessionMonitor{n.monitor, n.alerts, n.servers.kafka},
 		Activity: n.activity.Tracker, PromQL: n.promQL, Erasures: n.erasures, ViewCheck: n.viewCheck, Verifier: n.verifier,
-		Lists: show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}, Queues: n.queues, Rules: n.rules, Verifications: n.verifier},
+		Lists: show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}, Queues: n.queues, Rules: n.rules, Subscribers: n.subscribers, Verifications: n.verifier},
 		Projects: project.Config{
 			Catalog: &n.applied, Leader: n.coord, Stats: n.stats, Logs: n.truncator, Views: n.replacer, Records: n.records, Gateway: n.gateway, Memory: n.queries,
 			Offline: n.cfg.Env.TestClock != nil,

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
 
@@ -86,9 +86,9 @@ func TestCompactedTopic(t *testing.T) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.update(func(st *internalv1.ClusterState) {
-			st.Streams = []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1, Name: "t"}, Configs: map[string]string{
+			st.Streams = []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1, Name: "t"}, Configs: map[string]string{
 				"cleanup.policy": "compact", "segment.ms": "0", "min.cleanable.dirty.ratio": "0.01", "delete.retention.ms": deletions,
-			}}, {Stream: &millracev1.Stream{Id: 2, Name: "plain"}}}
+			}}, {Stream: &streamv1.Stream{Id: 2, Name: "plain"}}}
 		})
 	}
 	reads.busy.Store(true)

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
 
@@ -44,7 +44,7 @@ func TestClockSteps(t *testing.T) {
 		cfg.ProducerRetention = time.Hour
 		cfg.Now = func() time.Time { return time.Now().Add(time.Duration(step.Load())) }
 	}).startAll()
-	c.setStreams(&millracev1.Stream{Id: 1, RetentionUs: time.Hour.Microseconds()})
+	c.setStreams(&streamv1.Stream{Id: 1, RetentionUs: time.Hour.Microseconds()})
 	h := c.nodes["n1"].host
 	seq := uint64(0)
 	add := func() {
@@ -76,7 +76,7 @@ func TestClockSteps(t *testing.T) {
 	}
 	add() // the producer is still known
 	// What is old by both clocks goes.
-	c.setStreams(&millracev1.Stream{Id: 1, RetentionUs: 1})
+	c.setStreams(&streamv1.Stream{Id: 1, RetentionUs: 1})
 	poll.Until(t, "removed", func() bool {
 		end, err := h.End(0, 1)
 		return err == nil && uint64(end.Start) == seq

@@ -18,10 +18,11 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
 
-var tableLog = &millracev1.Stream{
+var tableLog = &streamv1.Stream{
 	Id: 1, Name: "t", Format: "json", Key: "k", PrimaryKey: []string{"k"},
 	Columns: []*millracev1.Column{{Name: "k", Type: "text", NotNull: true}, {Name: "v", Type: "text"}},
 }

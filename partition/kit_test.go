@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
@@ -97,7 +98,7 @@ func newCluster(t testing.TB, nodes, partitions int, cfg func(*Config)) *cluster
 		st.Partitions = append(st.Partitions, cfg)
 	}
 	for s := range 3 {
-		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Id: uint64(s + 1), Name: fmt.Sprint("s", s+1)}})
+		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Id: uint64(s + 1), Name: fmt.Sprint("s", s+1)}})
 	}
 	c.state = st
 	return c

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -34,7 +34,7 @@ func TestFollowerStoresOnlyKnownStreams(t *testing.T) {
 	late.mu(func() {
 		late.up = false // it misses the creation
 		c.update(func(st *internalv1.ClusterState) {
-			st.Streams, st.NextObjectId = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Id: 5000, Name: "new"}}), 5001
+			st.Streams, st.NextObjectId = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Id: 5000, Name: "new"}}), 5001
 		})
 		late.up = true
 	})

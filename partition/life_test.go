@@ -20,7 +20,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -38,7 +38,7 @@ func (c *cluster) reassign(p ids.PartitionID, fn func(*internalv1.PartitionConfi
 }
 
 // setStreams replaces the streams' definitions.
-func (c *cluster) setStreams(streams ...*millracev1.Stream) {
+func (c *cluster) setStreams(streams ...*streamv1.Stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.update(func(st *internalv1.ClusterState) {
@@ -104,7 +104,7 @@ func TestRetention(t *testing.T) {
 	})
 	c.state.Partitions[0].Replicas, c.state.Partitions[0].InSync = []string{"n1", "n2"}, []string{"n1", "n2"}
 	c.startAll()
-	c.setStreams(&millracev1.Stream{Id: 1, RetentionBytes: 5000}, &millracev1.Stream{Id: 2, RetentionUs: 1})
+	c.setStreams(&streamv1.Stream{Id: 1, RetentionBytes: 5000}, &streamv1.Stream{Id: 2, RetentionUs: 1})
 	value := strings.Repeat("y", 90)
 	for i := range 200 {
 		c.must(0, 1, batchtest.Native(6, uint64(i+1), fmt.Sprintf("%03d%s", i, value)))
@@ -185,7 +185,7 @@ func TestDroppedStream(t *testing.T) {
 	n := c.nodes["n1"]
 	c.must(0, 1, batchtest.Native(1, 1, "a"))
 	c.must(0, 2, batchtest.Native(1, 1, "b"))
-	c.setStreams(&millracev1.Stream{Id: 2})
+	c.setStreams(&streamv1.Stream{Id: 2})
 	if end, err := n.host.End(0, 1); err != nil || end.End != 0 {
 		t.Fatal(end, err)
 	}
@@ -220,7 +220,7 @@ func TestDropDuringReadIsNoCorruption(t *testing.T) {
 	}
 	err := c.nodes["n1"].host.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset == 0 {
-			c.setStreams(&millracev1.Stream{Id: 2})
+			c.setStreams(&streamv1.Stream{Id: 2})
 		}
 		return true, nil
 	})

@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/partition/sealing"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
@@ -33,7 +34,7 @@ import (
 
 // seal stores a column file without rows for a range of stream 1, which replaces at most some bytes of its batches.
 func seal(h *Host, from, end ids.Offset, maxBytes int) error {
-	var def *millracev1.Stream
+	var def *streamv1.Stream
 	if hd := h.replicas.slot(0); hd != nil {
 		def = hd.logOf(1).Catalog.Streams[1].GetStream()
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Reading says how text and numbers are read that people and their programs write, beyond PostgreSQL's input syntax, and what of
@@ -166,7 +167,7 @@ func SetReadingVersion(def *millracev1.Reading, version int) {
 }
 
 // ReadingOf returns the parsing rules of a stream, or nil for ReadingExact.
-func ReadingOf(s *millracev1.Stream) (*Reading, error) {
+func ReadingOf(s *streamv1.Stream) (*Reading, error) {
 	def := s.Reading
 	if def.GetVersion() > ReadingLenient {
 		return nil, fault.New(fault.Invalid, "stream %q uses version %d of the decoding rules, but this program supports up to version %d; upgrade it",

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/prototest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/jsonscan"
@@ -24,7 +25,7 @@ func TestEncodeDecode(t *testing.T) {
 		optional string c18 = 18; optional string c19 = 19; }`)
 	for _, format := range []string{formats.JSON, formats.CSV, formats.Protobuf} {
 		t.Run(format, func(t *testing.T) {
-			s := &millracev1.Stream{Name: "s", Format: format, DescriptorSet: set, Message: "test.M", Reading: record.NewestReading()}
+			s := &streamv1.Stream{Name: "s", Format: format, DescriptorSet: set, Message: "test.M", Reading: record.NewestReading()}
 			var schema record.Schema
 			var names []string
 			for i, typ := range record.AllTypes {
@@ -93,7 +94,7 @@ func TestExactJSONDecodesToTheSameValue(t *testing.T) {
 	for _, f := range fields {
 		t.Run(f.Type.String(), func(t *testing.T) {
 			column := &millracev1.Column{Name: f.Name, Type: f.Type.String(), Declared: f.Declared.String()}
-			dec, err := formats.NewDecoder(&millracev1.Stream{Format: formats.JSON, Reading: record.NewestReading(), Columns: []*millracev1.Column{column}}, []string{f.Name})
+			dec, err := formats.NewDecoder(&streamv1.Stream{Format: formats.JSON, Reading: record.NewestReading(), Columns: []*millracev1.Column{column}}, []string{f.Name})
 			if err != nil {
 				t.Fatal(err)
 			}

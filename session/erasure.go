@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -21,7 +21,7 @@ func (srv *Server) SelectAsNode(ctx context.Context, q *syntax.Select, id uint64
 }
 
 // DeleteKeys implements erasure.SQL.
-func (srv *Server) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error) {
+func (srv *Server) DeleteKeys(ctx context.Context, log *streamv1.Stream, keys [][]record.Value) (ids.Tick, error) {
 	return Own(srv).writer.DeleteKeys(systable.AsCluster(ctx), log, keys)
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
@@ -87,7 +88,7 @@ func (s *Session) AppendRecords(ctx context.Context, stream string, records []*m
 }
 
 // CheckBatch is txn.Writer.CheckBatch for a producer, which has the settings of its role. Subqueries read at the tick seen or later.
-func (srv *Server) CheckBatch(ctx context.Context, who access.Identity, seen ids.Tick, stream *millracev1.Stream, raw []byte, m formats.Meta) error {
+func (srv *Server) CheckBatch(ctx context.Context, who access.Identity, seen ids.Tick, stream *streamv1.Stream, raw []byte, m formats.Meta) error {
 	s, err := Resume(srv, who, seen, nil)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -22,14 +23,14 @@ type Object struct {
 	Kind    syntax.ObjectKind
 	ID      uint64 // of a table: its rows', which are scanned like a view
 	Name    string
-	Schema  string             // the one that Name begins with; empty: public
-	Columns record.Schema      // declared or output columns, without hidden ones
-	Key     []int              // view: plan.Plan's Key; table: the primary key that it was made with, or what stands for one
-	KeyName string             // of a table's Key; empty: as PostgreSQL names it
-	Stream  *millracev1.Stream // stream: its definition; table: its log's
-	Topic   string             // stream: the one whose records it reads; empty: it has its own
-	Plan    *plan.Plan         // view and table: its plan; may be nil
-	Width   int                // view: its number of partitions; 0 if unknown
+	Schema  string           // the one that Name begins with; empty: public
+	Columns record.Schema    // declared or output columns, without hidden ones
+	Key     []int            // view: plan.Plan's Key; table: the primary key that it was made with, or what stands for one
+	KeyName string           // of a table's Key; empty: as PostgreSQL names it
+	Stream  *streamv1.Stream // stream: its definition; table: its log's
+	Topic   string           // stream: the one whose records it reads; empty: it has its own
+	Plan    *plan.Plan       // view and table: its plan; may be nil
+	Width   int              // view: its number of partitions; 0 if unknown
 
 	// Narrower is the view that this one was widened from, for as long as that has history. It has the ticks before WidenedAt.
 	Narrower  *Object

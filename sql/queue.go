@@ -25,6 +25,9 @@ const (
 	JobRevision = "\x00revision"
 )
 
+// JobValue is the column of RECEIVE with the bytes of a job's record, for Queue.Work. No statement's text can name it.
+const JobValue = "\x00value"
+
 var (
 	listedJobColumns = record.Schema{
 		{Name: JobID, Type: record.Text}, {Name: JobState, Type: record.Text}, {Name: JobAttempt, Type: record.BigInt}, {Name: plan.ColTime, Type: record.TimestampTZ},

@@ -19,7 +19,7 @@ import (
 	compiled "github.com/millrace/millrace/dataflow/expr"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"
@@ -84,7 +84,7 @@ func (m memory) run(text string) (string, error) {
 }
 
 // withoutDefaults leaves out how records are read where that is as in most streams.
-func withoutDefaults(def *millracev1.Stream) *millracev1.Stream {
+func withoutDefaults(def *streamv1.Stream) *streamv1.Stream {
 	def = proto.CloneOf(def)
 	if proto.Equal(def.Reading, record.NewestReading()) {
 		def.Reading = nil
@@ -92,7 +92,7 @@ func withoutDefaults(def *millracev1.Stream) *millracev1.Stream {
 	return def
 }
 
-func columnsOf(def *millracev1.Stream) (out record.Schema) {
+func columnsOf(def *streamv1.Stream) (out record.Schema) {
 	for _, c := range def.Columns {
 		t, _ := record.ParseType(c.Type)
 		limit, _ := record.ParseDeclared(c.Declared)

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -20,8 +21,8 @@ const (
 	testIdle   = 300_000
 )
 
-func streamDef() *millracev1.Stream {
-	return &millracev1.Stream{
+func streamDef() *streamv1.Stream {
+	return &streamv1.Stream{
 		Id: testStream, Name: "s", Format: "json",
 		Columns:         []*millracev1.Column{{Name: "k", Type: "text"}, {Name: "n", Type: "bigint"}, {Name: "ts", Type: "timestamptz"}},
 		WatermarkColumn: "ts", WatermarkDelayUs: testDelay, IdleUs: testIdle,

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -25,7 +25,7 @@ func TestPrimaryThatMissedATrim(t *testing.T) {
 		check(err)
 		return append(binary.AppendUvarint(nil, uint64(len(raw))), raw...)
 	}
-	encoded, err := proto.Marshal(&internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1}}}})
+	encoded, err := proto.Marshal(&internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1}}}})
 	check(err)
 	for _, interrupted := range []bool{false, true} {
 		s, _ := openFolder(t)

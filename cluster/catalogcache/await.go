@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -192,8 +192,8 @@ func (a *Applied) Covering(ctx context.Context, tick ids.Tick) (*Snapshot, error
 }
 
 // Stream finds a stream by name.
-func (a *Applied) Stream(ctx context.Context, name string) (*millracev1.Stream, error) {
-	var def *millracev1.Stream
+func (a *Applied) Stream(ctx context.Context, name string) (*streamv1.Stream, error) {
+	var def *streamv1.Stream
 	var view bool
 	_, err := a.Lookup(ctx, func(c *Snapshot) bool {
 		if o := c.ByName[name]; o != nil {

@@ -6,6 +6,7 @@ import (
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // The table's first rows are still read, its second have been dropped, and it has been renamed since.
@@ -13,7 +14,7 @@ func TestFormerRowsLeadToTheTable(t *testing.T) {
 	columns := []*millracev1.Column{{Name: "id", Type: "bigint"}}
 	c, err := New(&internalv1.ClusterState{
 		PartitionCount: 1,
-		Streams:        []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1, Name: "new", Format: "json", Columns: columns, PrimaryKey: []string{"id"}}}},
+		Streams:        []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1, Name: "new", Format: "json", Columns: columns, PrimaryKey: []string{"id"}}}},
 		Views: []*internalv1.ViewDef{
 			{Id: 2, Name: "old", Table: 1, Columns: columns, ReplacedBy: 3},
 			{Id: 4, Name: "new", Table: 1, Columns: columns},

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -22,7 +22,7 @@ import (
 func IsLane(s *internalv1.StreamDef) bool { return s.Stream.Topic.GetLaneOf() != 0 }
 
 // LogOf returns the stream whose log has the records of def: itself, but for an alias.
-func (c *Snapshot) LogOf(def *millracev1.Stream) *millracev1.Stream {
+func (c *Snapshot) LogOf(def *streamv1.Stream) *streamv1.Stream {
 	if s := c.Streams[ids.StreamID(def.Id)]; s != nil { // it may have got more partitions since
 		def = s.Stream
 	}
@@ -33,10 +33,10 @@ func (c *Snapshot) LogOf(def *millracev1.Stream) *millracev1.Stream {
 }
 
 // RecordsOf returns the id of the log that has a stream's records: its own, but for an alias and its lanes.
-func RecordsOf(def *millracev1.Stream) ids.StreamID { return ids.StreamID(cmp.Or(def.Log, def.Id)) }
+func RecordsOf(def *streamv1.Stream) ids.StreamID { return ids.StreamID(cmp.Or(def.Log, def.Id)) }
 
 // AlwaysDecodes tells that a stream has no dead letters: its records are made here, or are taken as they are.
-func AlwaysDecodes(def *millracev1.Stream) bool {
+func AlwaysDecodes(def *streamv1.Stream) bool {
 	return def.Source != nil || def.Format == formats.Raw
 }
 
@@ -57,12 +57,12 @@ func (c *Snapshot) ViewWidth(id uint64) int {
 }
 
 // PartitionsOf returns the width of a stream, or of a table's log.
-func (c *Snapshot) PartitionsOf(def *millracev1.Stream) int {
+func (c *Snapshot) PartitionsOf(def *streamv1.Stream) int {
 	return catalog.StreamWidth(c.State, c.LogOf(def))
 }
 
 // Place returns the cluster partition and the log that store partition i of a stream.
-func (c *Snapshot) Place(def *millracev1.Stream, i int) (p ids.PartitionID, log ids.StreamID, ok bool) {
+func (c *Snapshot) Place(def *streamv1.Stream, i int) (p ids.PartitionID, log ids.StreamID, ok bool) {
 	def = c.LogOf(def)
 	layout := catalog.Layout(c.State, def)
 	if i < 0 || i >= layout.Partitions {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/protobuf"
 )
 
 // retryPause is between two attempts of a log whose partition or view isn't ready.
@@ -44,6 +45,8 @@ type Source struct {
 	Name    string
 	Columns record.Schema
 	Plan    *plan.Plan
+	// Message returns the protobuf message of the records' values, or nil if they are JSON. It may be nil.
+	Message func() (*protobuf.Message, error)
 	// SwapTick returns the tick at which the view replaced another one, or 0. It may be nil.
 	SwapTick func(context.Context) (ids.Tick, error)
 	// Warning returns the value of WarningHeader, or "". It may be nil.

@@ -275,7 +275,8 @@ func TestComputedColumns(t *testing.T) {
 	d.Cols[2].AppendInt(7)
 	d.N = 1
 	r := newRows(Source{Columns: all, Plan: &plan.Plan{Key: []int{1}}})
-	if key, value := string(r.appendKey(nil, d, 0)), string(r.appendValue(nil, d, 0)); key != "A" || value != `{"k":"A","n":7}` {
-		t.Errorf("%s: %s", key, value)
+	value, err := r.appendValue(nil, d, 0)
+	if key := string(r.appendKey(nil, d, 0)); err != nil || key != "A" || string(value) != `{"k":"A","n":7}` {
+		t.Errorf("%s: %s, %v", key, value, err)
 	}
 }

@@ -2,7 +2,6 @@ package changelog
 
 import (
 	"context"
-	"encoding/json"
 	"hash/maphash"
 	"math"
 	"slices"
@@ -93,7 +92,9 @@ func (c *comparison) writeRows(ctx context.Context) error {
 			if at := c.rows.expiry; at >= 0 && !d.Cols[at].Null(i) && (c.oldest == nil || d.Cols[at].Ints[i] < *c.oldest) {
 				c.oldest = new(d.Cols[at].Ints[i])
 			}
-			key, value = c.rows.appendKey(key[:0], d, i), c.rows.appendValue(value[:0], d, i)
+			var problem error
+			key = c.rows.appendKey(key[:0], d, i)
+			value, problem = c.rows.appendValue(value[:0], d, i)
 			row, times := c.hash(value), int(d.Weight(i))
 			id := row
 			if c.rows.keyed {
@@ -106,7 +107,7 @@ func (c *comparison) writeRows(ctx context.Context) error {
 			switch {
 			case c.rows.keyed:
 				delete(c.known, id)
-				if there && had == row[0] {
+				if there && had == row[0] && problem == nil {
 					continue
 				}
 			case had >= uint64(times):
@@ -116,7 +117,7 @@ func (c *comparison) writeRows(ctx context.Context) error {
 				times -= int(had)
 				delete(c.known, id)
 			}
-			if err := c.write(ctx, c.tick, change{key: slices.Clone(key), value: slices.Clone(value), times: times}); err != nil {
+			if err := c.write(ctx, c.tick, change{key: slices.Clone(key), value: slices.Clone(value), problem: problem, times: times}); err != nil {
 				return err
 			}
 		}
@@ -152,12 +153,6 @@ func (c *comparison) mayHaveExpired(value []byte) bool {
 	if !c.rows.expires || c.oldest == nil {
 		return c.rows.expires
 	}
-	field := c.rows.columns[c.rows.expiry]
-	var members map[string]json.RawMessage
-	var text string
-	if json.Unmarshal(value, &members) != nil || json.Unmarshal(members[field.Name], &text) != nil {
-		return true
-	}
-	at, err := record.ParseText(field.Type, text)
-	return err != nil || at.Int < *c.oldest
+	at, known := c.rows.expiryOf(value)
+	return !known || at.Int < *c.oldest
 }

@@ -22,6 +22,8 @@ const (
 	LastHeader = "last"
 	// WarningHeader accompanies LastHeader while the view is incomplete.
 	WarningHeader = "warning"
+	// ErrorHeader says why a record has no value although the view has its row.
+	ErrorHeader = "error"
 
 	// batchBytes is from what size on a tick's changes go on in another batch.
 	batchBytes = 512 << 10
@@ -201,6 +203,9 @@ func (f *follower) add(ctx context.Context, last bool) error {
 			r.Key = f.held.key
 		}
 		r.Headers.Add(TickHeader, strconv.AppendUint(nil, uint64(f.tick), 10))
+		if f.held.problem != nil {
+			r.Headers.Add(ErrorHeader, []byte(f.held.problem.Error()))
+		}
 		if last && i == f.held.times-1 {
 			r.Headers.Add(LastHeader, []byte(f.viewID()))
 			if f.warning != nil {

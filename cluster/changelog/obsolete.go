@@ -75,7 +75,7 @@ func (c *comparison) countRows(ctx context.Context) error {
 	var value []byte
 	return c.views.Read(ctx, c.at.View, c.at.Partition, c.tick, nil, func(d *record.Delta) error {
 		for i := range d.N {
-			value = c.rows.appendValue(value[:0], d, i)
+			value, _ = c.rows.appendValue(value[:0], d, i) // its record has no value either
 			c.known[c.hash(value)] += uint64(d.Weight(i))
 		}
 		if len(c.known) > knownKeys {

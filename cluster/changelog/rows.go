@@ -1,16 +1,21 @@
 package changelog
 
-import "github.com/millrace/millrace/record"
+import (
+	"encoding/json"
 
-// rows turns a view's rows into keys and values: the key as a table's records have it, the value as a JSON object.
+	"github.com/millrace/millrace/record"
+)
+
+// rows turns a view's rows into keys and values: the key as a table's records have it, the value as a JSON object or a protobuf message.
 type rows struct {
-	columns record.Schema
-	shown   []int    // of the columns, those that people see
-	names   [][]byte // of these, as JSON, with what comes before the value
-	key     []int
-	keyed   bool // else all rows stay, and have no key
-	expires bool // the view has a retention
-	expiry  int  // the column in whose order its rows expire; -1 if there is none
+	columns  record.Schema
+	shown    []int    // of the columns, those that people see
+	names    [][]byte // of these, as JSON, with what comes before the value
+	key      []int
+	keyed    bool          // else all rows stay, and have no key
+	expires  bool          // the view has a retention
+	expiry   int           // the column in whose order its rows expire; -1 if there is none
+	protobuf *protobufRows // nil: the values are JSON
 
 	parts []record.Value
 }
@@ -22,6 +27,7 @@ func newRows(from Source) *rows {
 	}
 	var shown record.Schema
 	shown, r.shown = from.Columns.Shown()
+	r.protobuf = newProtobufRows(from, shown)
 	for i, f := range shown {
 		lead := byte(',')
 		if i == 0 {
@@ -70,7 +76,15 @@ func (r *rows) appendKey(dst []byte, d *record.Delta, i int) []byte {
 	return append(dst, ']')
 }
 
-func (r *rows) appendValue(dst []byte, d *record.Delta, i int) []byte {
+// appendValue appends the value of row i. If the message cannot hold the row, it returns nil and the reason.
+func (r *rows) appendValue(dst []byte, d *record.Delta, i int) ([]byte, error) {
+	if r.protobuf != nil {
+		r.parts = r.parts[:0]
+		for _, c := range r.shown {
+			r.parts = append(r.parts, d.Cols[c].Value(i))
+		}
+		return r.protobuf.append(dst, r.parts)
+	}
 	for n, c := range r.shown {
 		dst = append(dst, r.names[n]...)
 		dst = r.columns[c].AppendJSON(dst, d.Cols[c].Value(i))
@@ -78,12 +92,28 @@ func (r *rows) appendValue(dst []byte, d *record.Delta, i int) []byte {
 	if len(r.shown) == 0 {
 		dst = append(dst, '{')
 	}
-	return append(dst, '}')
+	return append(dst, '}'), nil
+}
+
+// expiryOf returns the column by which a row expires, from the row's value.
+func (r *rows) expiryOf(value []byte) (record.Value, bool) {
+	field := r.columns[r.expiry]
+	if r.protobuf != nil {
+		return r.protobuf.read(field, value)
+	}
+	var members map[string]json.RawMessage
+	var text string
+	if json.Unmarshal(value, &members) != nil || json.Unmarshal(members[field.Name], &text) != nil {
+		return record.Value{}, false
+	}
+	at, err := record.ParseText(field.Type, text)
+	return at, err == nil
 }
 
 // change is what becomes of a key in a tick.
 type change struct {
 	key, value []byte // no value: the row has gone
+	problem    error  // why a row has no value
 	times      int    // of rows without a key
 }
 
@@ -95,7 +125,8 @@ func (r *rows) changes(d *record.Delta) []change {
 		weight := d.Weight(i)
 		if !r.keyed {
 			if weight > 0 { // none goes
-				out = append(out, change{value: r.appendValue(nil, d, i), times: int(weight)})
+				value, problem := r.appendValue(nil, d, i)
+				out = append(out, change{value: value, problem: problem, times: int(weight)})
 			}
 			continue
 		}
@@ -107,7 +138,7 @@ func (r *rows) changes(d *record.Delta) []change {
 			out = append(out, change{key: key, times: 1})
 		}
 		if weight > 0 {
-			out[k].value = r.appendValue(nil, d, i)
+			out[k].value, out[k].problem = r.appendValue(nil, d, i)
 		}
 	}
 	return out

@@ -2,6 +2,7 @@ package changelog
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -9,7 +10,10 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record/protobuf"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/define"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -38,6 +42,9 @@ func (t *Topics) Configure(c *catalogcache.Snapshot) {
 		source.SwapTick = func(ctx context.Context) (ids.Tick, error) {
 			return t.Applied.AgreedSwapTick(ctx, ids.StreamID(view.ID))
 		}
+		if view.Kind == syntax.ObjectView {
+			source.Message = sync.OnceValues(func() (*protobuf.Message, error) { return messageOf(view) })
+		}
 		source.Warning = func() string { return t.Applied.Snapshot().IncompleteWarning(view.ID) }
 		for _, p := range c.State.Partitions[:c.ViewWidth(view.ID)] {
 			if ids.NodeID(p.Primary) == t.Self {
@@ -50,6 +57,14 @@ func (t *Topics) Configure(c *catalogcache.Snapshot) {
 
 func sourceOf(view *sql.Object) Source {
 	return Source{Name: view.Name, Columns: view.Columns, Plan: view.Plan}
+}
+
+func messageOf(view *sql.Object) (*protobuf.Message, error) {
+	v, err := parser.StoredView(view.Text)
+	if err != nil {
+		return nil, nil // only definitions of earlier releases can fail to parse, and those have no message
+	}
+	return define.TopicMessage(v)
 }
 
 // View returns the ID of the view that a Kafka client names, or 0 if there is none. An error explains why the view cannot be a topic.

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestClaim: claims go to the partitions of their facts, with a batch for each tick as of which some are known.
@@ -39,7 +39,7 @@ func TestClaim(t *testing.T) {
 	if s := strings.Join(got, ", "); s != want {
 		t.Errorf("%s\nwant %s", s, want)
 	}
-	st = &internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Name: internaltable.Claims}}}}
+	st = &internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Name: internaltable.Claims}}}}
 	s.Propose = func(context.Context, *internalv1.Command) (*internalv1.CommandResult, error) { return nil, nil }
 	if _, err := s.claim(t.Context(), claims); fault.KindOf(err) != fault.Exists {
 		t.Errorf("a user has a stream of that name: %v", err)

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Small transactions that commit concurrently on one node are merged into one cluster transaction. They then share a batch and a marker in each
@@ -37,7 +37,7 @@ var errChanged = fault.New(fault.Conflict, "another transaction has changed the 
 // groupProtocol commits transactions for Groups.
 type groupProtocol interface {
 	Commit(ctx context.Context, seen ids.Tick, writes []Write, claims ...Claim) (Result, error)
-	Append(ctx context.Context, stream *millracev1.Stream, w Write, seen ids.Tick) (ids.Tick, error)
+	Append(ctx context.Context, stream *streamv1.Stream, w Write, seen ids.Tick) (ids.Tick, error)
 	// tryGroup makes one attempt to commit rows. It calls seal before they can commit, and gives up if that returns false. Nothing is committed
 	// after an error, unless its reason is OUTCOME_UNKNOWN.
 	tryGroup(ctx context.Context, seen ids.Tick, rows []Row, seal func() bool) (Result, error)

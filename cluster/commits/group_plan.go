@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // This file decides which transactions commit as one. The partitions accept or refuse a group as a whole, so a transaction that is likely to
@@ -24,7 +24,7 @@ const (
 
 // Row holds the arguments of Set.AddRow.
 type Row struct {
-	Table      *millracev1.Stream
+	Table      *streamv1.Stream
 	Since      ids.Tick
 	Key, Value []byte
 }

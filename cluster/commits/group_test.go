@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // modelPartitions is a groupProtocol that checks conditions as primaries do. The value of a row is the number of its transaction.
@@ -58,7 +59,7 @@ func (p *modelPartitions) Commit(_ context.Context, _ ids.Tick, writes []Write, 
 	return p.apply(p.rows[writes[0].Since])
 }
 
-func (p *modelPartitions) Append(ctx context.Context, _ *millracev1.Stream, w Write, seen ids.Tick) (ids.Tick, error) {
+func (p *modelPartitions) Append(ctx context.Context, _ *streamv1.Stream, w Write, seen ids.Tick) (ids.Tick, error) {
 	res, err := p.Commit(ctx, seen, []Write{w})
 	return res.Tick, err
 }
@@ -104,7 +105,7 @@ type modelTransaction struct {
 func (p *modelPartitions) commit(ctx context.Context, gs *Groups, pace *Pace, x modelTransaction) (out outcome) {
 	var rows []Row
 	for _, k := range x.keys {
-		rows = append(rows, Row{&millracev1.Stream{Id: 1}, x.since, []byte{k}, []byte{x.n}})
+		rows = append(rows, Row{&streamv1.Stream{Id: 1}, x.since, []byte{k}, []byte{x.n}})
 	}
 	p.mu.Lock()
 	p.rows[ids.Tick(x.n)] = rows
@@ -243,10 +244,10 @@ func TestKnownRowsRefuseOnlyCertainConflicts(t *testing.T) {
 		want   bool
 	}{{rowChange{6, true}, 1, true}, {rowChange{5, true}, 1, false}, {rowChange{6, false}, 1, false}, {rowChange{6, true}, 2, false}} {
 		var known knownRows
-		written := keysOf([]Row{{Table: &millracev1.Stream{Id: 1}, Key: []byte("k")}})
+		written := keysOf([]Row{{Table: &streamv1.Stream{Id: 1}, Key: []byte("k")}})
 		known.begin(written)
 		known.end(written, c.change)
-		rows := []Row{{Table: &millracev1.Stream{Id: c.table}, Since: 5, Key: []byte("k")}}
+		rows := []Row{{Table: &streamv1.Stream{Id: c.table}, Since: 5, Key: []byte("k")}}
 		if got := known.refuses(&member{rows: rows, keys: keysOf(rows)}); got != c.want {
 			t.Errorf("after %+v in table 1, a change of table %d is refused: %v", c.change, c.table, got)
 		}
@@ -255,9 +256,9 @@ func TestKnownRowsRefuseOnlyCertainConflicts(t *testing.T) {
 
 func TestGroupsKeepSchemasAndOldSnapshotsApart(t *testing.T) {
 	var members []*member
-	for i, r := range []Row{{Since: 2 * maxSinceSpread}, {Since: 2*maxSinceSpread - 1}, {Since: 1}, {Since: 2 * maxSinceSpread, Table: &millracev1.Stream{Schema: 1}}} {
+	for i, r := range []Row{{Since: 2 * maxSinceSpread}, {Since: 2*maxSinceSpread - 1}, {Since: 1}, {Since: 2 * maxSinceSpread, Table: &streamv1.Stream{Schema: 1}}} {
 		if r.Key = []byte{byte(i)}; r.Table == nil {
-			r.Table = &millracev1.Stream{}
+			r.Table = &streamv1.Stream{}
 		}
 		members = append(members, &member{rows: []Row{r}, keys: keysOf([]Row{r}), seen: ids.Tick(10 - i)})
 	}

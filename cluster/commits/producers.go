@@ -14,12 +14,13 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/storage"
 )
 
 // Sender sends the only batch of a write to its partition's primary, and calls done once; see ingest.Appender.
 type Sender interface {
-	Send(ctx context.Context, stream *millracev1.Stream, w Write, seen ids.Tick, done func(*millracev1.Appended, error))
+	Send(ctx context.Context, stream *streamv1.Stream, w Write, seen ids.Tick, done func(*millracev1.Appended, error))
 }
 
 // Producers appends the transactions that consist of a single batch, which is atomic without the commit protocol. It is safe for concurrent use.
@@ -56,7 +57,7 @@ func IsConflict(err error) bool {
 }
 
 // Append appends the only batch of w, and resends it until its outcome is known or ctx ends. It returns the batch's tick.
-func (ps *Producers) Append(ctx context.Context, stream *millracev1.Stream, w Write, seen ids.Tick) (ids.Tick, error) {
+func (ps *Producers) Append(ctx context.Context, stream *streamv1.Stream, w Write, seen ids.Tick) (ids.Tick, error) {
 	batch := w.Batches[0].Batch
 	at := logPlace{ids.PartitionID(batch.Partition), ids.StreamID(stream.Id)}
 	p := ps.borrow(at)
@@ -78,7 +79,7 @@ func (ps *Producers) Append(ctx context.Context, stream *millracev1.Stream, w Wr
 	})
 }
 
-func (ps *Producers) sendOnce(ctx context.Context, stream *millracev1.Stream, w Write, seen ids.Tick) (*millracev1.Appended, error) {
+func (ps *Producers) sendOnce(ctx context.Context, stream *streamv1.Stream, w Write, seen ids.Tick) (*millracev1.Appended, error) {
 	type answer struct {
 		appended *millracev1.Appended
 		err      error

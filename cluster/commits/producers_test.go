@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // scriptedSender answers each batch with the next of its errors, and records the batch's producer and sequence number.
@@ -16,7 +17,7 @@ type scriptedSender struct {
 	sent []producer
 }
 
-func (s *scriptedSender) Send(_ context.Context, _ *millracev1.Stream, w Write, _ ids.Tick, done func(*millracev1.Appended, error)) {
+func (s *scriptedSender) Send(_ context.Context, _ *streamv1.Stream, w Write, _ ids.Tick, done func(*millracev1.Appended, error)) {
 	s.sent = append(s.sent, producer{w.Batches[0].ProducerId, w.Batches[0].Sequence})
 	done(&millracev1.Appended{Tick: 7}, s.errs[len(s.sent)-1])
 }
@@ -27,7 +28,7 @@ func TestProducersNumberBatches(t *testing.T) {
 	sender := &scriptedSender{errs: []error{lost, nil, conflict, fault.New(fault.Internal, "unknown"), nil}}
 	producers := NewProducers(sender)
 	for i, succeeds := range []bool{true, false, false, true} {
-		_, err := producers.Append(t.Context(), &millracev1.Stream{Id: 1}, Write{Batches: []Batch{{Batch: &millracev1.Batch{}}}}, 0)
+		_, err := producers.Append(t.Context(), &streamv1.Stream{Id: 1}, Write{Batches: []Batch{{Batch: &millracev1.Batch{}}}}, 0)
 		if (err == nil) != succeeds {
 			t.Fatalf("append %d: %v", i, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
@@ -24,7 +25,7 @@ var builders = sync.Pool{New: func() any { return new(formats.BatchBuilder) }}
 // Placer prepares records as a plain append does; see ingest.Appender.
 type Placer interface {
 	// Place assigns records to the partitions of their stream.
-	Place(*millracev1.Stream, []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error)
+	Place(*streamv1.Stream, formats.BatchBuilder) (map[ids.PartitionID]*formats.BatchBuilder, error)
 	// Compress may replace the payload by a compressed one. It must not retain the old one.
 	Compress(*millracev1.Batch)
 }
@@ -49,7 +50,8 @@ type logPlace struct {
 type logChanges struct {
 	placer Placer
 	place  logPlace
-	stream *millracev1.Stream
+	write  int // its index in Set.order
+	stream *streamv1.Stream
 	at     ids.PartitionID // in the stream
 	width  int
 	since  ids.Tick
@@ -67,7 +69,7 @@ func NewSet(applied *catalogcache.Applied, placer Placer) *Set {
 
 // AddRow adds the new version of a row that was read at tick since. value must come from a formats.Encoder of the table, and never from a client.
 // A nil value deletes the row. It is fastest if the rows of a partition are adjacent.
-func (s *Set) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
+func (s *Set) AddRow(table *streamv1.Stream, since ids.Tick, key, value []byte) error {
 	l, err := s.logOfKey(table, key)
 	if err != nil {
 		return err
@@ -82,7 +84,7 @@ func (s *Set) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte
 }
 
 // ShareRow adds a row that must be unchanged since a tick. Several transactions may do so concurrently, because all write the same value.
-func (s *Set) ShareRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
+func (s *Set) ShareRow(table *streamv1.Stream, since ids.Tick, key, value []byte) error {
 	l, err := s.logOfKey(table, key)
 	if err != nil {
 		return err
@@ -100,27 +102,62 @@ func (s *Set) ShareRow(table *millracev1.Stream, since ids.Tick, key, value []by
 
 // AddRecords adds records to the partitions that a plain append would choose. If the stream is wider than the set knows, the batches state the old width,
 // and are refused.
-func (s *Set) AddRecords(stream *millracev1.Stream, records []*millracev1.Record) error {
-	parts, err := s.placer.Place(stream, records)
+func (s *Set) AddRecords(stream *streamv1.Stream, records []*millracev1.Record) error {
+	_, err := s.AddEncoded(stream, formats.EncodeRecords(records))
+	return err
+}
+
+// Run is some consecutive records in a batch of a Set.
+type Run struct {
+	log          *logChanges
+	batch        int
+	first, count int
+}
+
+// Appended returns the position of the records, once the Writes of their set have been committed.
+func (r Run) Appended(res Result) *millracev1.Appended {
+	base := res.Bases[r.log.write][r.batch] + ids.Offset(r.first)
+	return &millracev1.Appended{Partition: uint32(r.log.at), BaseOffset: uint64(base), Count: uint32(r.count), Tick: uint64(res.Tick)}
+}
+
+// AddEncoded is AddRecords for encoded records, and returns where it has put them.
+func (s *Set) AddEncoded(stream *streamv1.Stream, records formats.BatchBuilder) (runs []Run, err error) {
+	shares, err := s.placer.Place(stream, records)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, p := range slices.Sorted(maps.Keys(parts)) {
+	for _, p := range slices.Sorted(maps.Keys(shares)) {
 		l, err := s.logOf(stream, p)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		for _, r := range parts[p] {
-			if l.add(r.Key, r.Key != nil, r.Value); len(stream.PrimaryKey) > 0 {
-				l.keys = append(l.keys, logformat.KeyHash(r.Key))
+		for rest := shares[p]; rest.Count() > 0; {
+			l.makeRoom(0)
+			head := rest.Cut(setBatchBytes-l.open.Bytes()-l.saved, l.open.Count() == 0)
+			if head.Count() > 0 {
+				runs = append(runs, Run{l, len(l.full), l.open.Count(), head.Count()})
+				l.open.AddAll(head)
+				l.keys = AppendKeyHashes(l.keys, stream, head)
+			}
+			if rest.Count() > 0 {
+				l.flush()
 			}
 		}
 	}
-	return nil
+	return runs, nil
+}
+
+// AppendKeyHashes appends the hashes of the keys of placed records, if they are for a table.
+func AppendKeyHashes(dst []uint64, stream *streamv1.Stream, records formats.BatchBuilder) []uint64 {
+	for it := formats.NewIter(records.Payload()); len(stream.PrimaryKey) > 0 && it.Next(); {
+		key, _ := it.Key()
+		dst = append(dst, logformat.KeyHash(key))
+	}
+	return dst
 }
 
 // Changes yields the stream and the key hashes of each batch. It omits rows that are only locked.
-func (s *Set) Changes(yield func(*millracev1.Stream, []uint64) bool) {
+func (s *Set) Changes(yield func(*streamv1.Stream, []uint64) bool) {
 	for _, l := range s.order {
 		for _, b := range l.full {
 			if !yield(l.stream, b.Keys) {
@@ -150,16 +187,16 @@ func (s *Set) Writes() (out []Write) {
 }
 
 // Stream returns the stream of the i-th of the Writes.
-func (s *Set) Stream(i int) *millracev1.Stream { return s.order[i].stream }
+func (s *Set) Stream(i int) *streamv1.Stream { return s.order[i].stream }
 
-func (s *Set) logOfKey(table *millracev1.Stream, key []byte) (l *logChanges, err error) {
+func (s *Set) logOfKey(table *streamv1.Stream, key []byte) (l *logChanges, err error) {
 	if l = s.last; l == nil || l.stream != table || l.at != ring.Partition(key, l.width) {
 		s.last, err = s.logOf(table, ring.Partition(key, s.widths.PartitionsOf(table)))
 	}
 	return s.last, err
 }
 
-func (s *Set) logOf(stream *millracev1.Stream, p ids.PartitionID) (*logChanges, error) {
+func (s *Set) logOf(stream *streamv1.Stream, p ids.PartitionID) (*logChanges, error) {
 	at, log, ok := s.applied.Snapshot().Place(stream, int(p))
 	if !ok {
 		return nil, fault.New(fault.Unavailable, "partition %d of %q is not known on this node yet; retry", p, stream.Name)
@@ -167,7 +204,7 @@ func (s *Set) logOf(stream *millracev1.Stream, p ids.PartitionID) (*logChanges, 
 	place := logPlace{at, log}
 	l := s.byPlace[place]
 	if l == nil {
-		l = &logChanges{placer: s.placer, place: place, stream: stream, at: p, width: s.widths.PartitionsOf(stream)}
+		l = &logChanges{placer: s.placer, place: place, write: len(s.order), stream: stream, at: p, width: s.widths.PartitionsOf(stream)}
 		s.byPlace[place], s.order = l, append(s.order, l)
 	}
 	return l, nil

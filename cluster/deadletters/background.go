@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 const (
@@ -61,7 +61,7 @@ func (d *Counter) Run(ctx context.Context, clock *chores.Clock) error {
 }
 
 // catchUp counts the new records of a log, if that is worth its cost. It returns false once ctx has ended.
-func (d *Counter) catchUp(ctx context.Context, p ids.PartitionID, def *millracev1.Stream) bool {
+func (d *Counter) catchUp(ctx context.Context, p ids.PartitionID, def *streamv1.Stream) bool {
 	for first := true; ctx.Err() == nil; first = false {
 		end, err := d.Logs.End(p, catalogcache.RecordsOf(def))
 		if err != nil || end.End == end.Start {
@@ -90,7 +90,7 @@ func (d *Counter) catchUp(ctx context.Context, p ids.PartitionID, def *millracev
 }
 
 // step counts a part of a log, and reports whether to go on. first is set for the log's first step in a pass. The caller holds k.mu.
-func (d *Counter) step(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd, first bool) (more bool, err error) {
+func (d *Counter) step(ctx context.Context, k *logCount, p ids.PartitionID, def *streamv1.Stream, end replica.LogEnd, first bool) (more bool, err error) {
 	if k.count.next >= end.End {
 		k.wanted = false
 		return false, d.trim(k, p, def, end)
@@ -113,7 +113,7 @@ func (d *Counter) step(ctx context.Context, k *logCount, p ids.PartitionID, def 
 
 // worthCounting reports whether the uncounted records of a log are decoded in the background. Where nothing else decodes them, that waits until a
 // request needs the count, or a sample has a dead letter.
-func (d *Counter) worthCounting(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) (bool, error) {
+func (d *Counter) worthCounting(ctx context.Context, k *logCount, p ids.PartitionID, def *streamv1.Stream, end replica.LogEnd) (bool, error) {
 	if k.wanted || end.End-k.count.next <= fewRecords || d.Viewed(catalogcache.RecordsOf(def)) {
 		return true, nil
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/partition/replica"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
@@ -146,7 +146,7 @@ func (d *Counter) of(id logID) *logCount {
 
 // Count returns the number of dead letters between a log's start and end. left is the number of records that it could not read before ctx
 // ended.
-func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) (dead, left uint64, err error) {
+func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *streamv1.Stream, end replica.LogEnd) (dead, left uint64, err error) {
 	k := d.of(logID{ids.StreamID(def.Id), p})
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -173,7 +173,7 @@ func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.
 }
 
 // trim discards the counts below the log's start. The caller holds k.mu.
-func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
+func (d *Counter) trim(k *logCount, p ids.PartitionID, def *streamv1.Stream, end replica.LogEnd) error {
 	if k.count.next > end.End && end.Established && k.count.next > d.endOf(p, def) { // an unsafe recovery has replaced the log
 		k.count, k.changed = ranges{}, true
 	}
@@ -203,7 +203,7 @@ func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, e
 }
 
 // endOf returns the current end of a log, which a concurrent request may have counted up to.
-func (d *Counter) endOf(p ids.PartitionID, def *millracev1.Stream) ids.Offset {
+func (d *Counter) endOf(p ids.PartitionID, def *streamv1.Stream) ids.Offset {
 	end, err := d.Logs.End(p, catalogcache.RecordsOf(def))
 	if err != nil {
 		return math.MaxInt64
@@ -213,7 +213,7 @@ func (d *Counter) endOf(p ids.PartitionID, def *millracev1.Stream) ids.Offset {
 
 // skipValid counts the next records of a log if other readers have decoded them. passed reports that such records also follow after a gap. The
 // caller holds k.mu.
-func (d *Counter) skipValid(k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) (skipped, passed bool) {
+func (d *Counter) skipValid(k *logCount, p ids.PartitionID, def *streamv1.Stream, end replica.LogEnd) (skipped, passed bool) {
 	k.count.next = max(k.count.next, end.Start)
 	valid, passed := d.Valid.skip(logID{ids.StreamID(def.Id), p}, end.Epoch, k.count.next)
 	if skipped = min(valid, end.End) > k.count.next; skipped {
@@ -223,7 +223,7 @@ func (d *Counter) skipValid(k *logCount, p ids.PartitionID, def *millracev1.Stre
 }
 
 // decode counts the next part of a log. The caller holds k.mu.
-func (d *Counter) decode(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
+func (d *Counter) decode(ctx context.Context, k *logCount, p ids.PartitionID, def *streamv1.Stream, end replica.LogEnd) error {
 	k.changed = true
 	// A new replica must not download the history to count it. Only the primary reads archived records, and only if it has just fallen behind.
 	if k.count.next < end.Local && (k.count.next == end.Start || k.count.next+maxArchivedRecords < end.Local) {
@@ -240,7 +240,7 @@ func (d *Counter) decode(ctx context.Context, k *logCount, p ids.PartitionID, de
 }
 
 // scan reads about readBytes of a log from c.next, and stops at offset to or when ctx ends. It calls found, if not nil, for each dead letter.
-func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *millracev1.Stream, to ids.Offset, found func(*logformat.Batch, ids.Offset)) error {
+func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *streamv1.Stream, to ids.Offset, found func(*logformat.Batch, ids.Offset)) error {
 	dec, err := dataflow.NewDecoder(def, nil)
 	if err != nil {
 		return err

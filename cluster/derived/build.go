@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/offsets"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // localFile describes the first of this replica's files that ends above an offset.
@@ -44,7 +44,7 @@ type fileBuilder struct {
 
 // keptBuilder has the memory of the last file's rows, for the stream's next file. It is dropped after keepBuilder without one.
 type keptBuilder struct {
-	def    *millracev1.Stream
+	def    *streamv1.Stream
 	rows   *columnscan.Builder
 	usedAt time.Time
 }

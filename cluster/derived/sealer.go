@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/sample"
 )
@@ -43,7 +43,7 @@ type Deps struct {
 	// Valid is notified of offsets, from up to to, whose records are no dead letters. It must not block.
 	Valid func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 	// Summarize builds the missing summaries of a range that has just been sealed.
-	Summarize func(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, from, to ids.Offset)
+	Summarize func(ctx context.Context, def *streamv1.Stream, p ids.PartitionID, from, to ids.Offset)
 	Guarded   func(func() error) func() error // keeps a panic from ending the node
 }
 
@@ -66,7 +66,7 @@ func (s *Sealer) Register(to grpc.ServiceRegistrar) {
 
 // logState is the work on one log.
 type logState struct {
-	def    *millracev1.Stream
+	def    *streamv1.Stream
 	files  *partition.ColumnFiles
 	source ids.NodeID // the node that builds the files
 
@@ -132,7 +132,7 @@ func (r *round) hasReplica(p ids.PartitionID, node ids.NodeID) bool {
 }
 
 // visit gives a log its turn, and reports whether it has more to do.
-func (r *round) visit(ctx context.Context, part *internalv1.PartitionConfig, log logID, def *millracev1.Stream, st *logState) (more bool) {
+func (r *round) visit(ctx context.Context, part *internalv1.PartitionConfig, log logID, def *streamv1.Stream, st *logState) (more bool) {
 	end, err := r.Logs.End(log.p, catalogcache.RecordsOf(def))
 	if err != nil || end.Local == end.End {
 		return false
@@ -164,7 +164,7 @@ func (r *round) visit(ctx context.Context, part *internalv1.PartitionConfig, log
 }
 
 // restarted returns the state for a log that has changed. It keeps the pending ranges of old, which may be nil.
-func restarted(old *logState, def *millracev1.Stream, files *partition.ColumnFiles, source ids.NodeID) *logState {
+func restarted(old *logState, def *streamv1.Stream, files *partition.ColumnFiles, source ids.NodeID) *logState {
 	st := &logState{def: def, files: files, source: source}
 	if old != nil {
 		st.pending = old.pending

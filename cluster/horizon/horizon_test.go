@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 type (
@@ -40,7 +40,7 @@ func newFakeCluster(t *testing.T) *fakeCluster {
 	applied.Clock.Note(10, 7)
 	st := &internalv1.ClusterState{Index: 7, Version: catalog.CurrentVersion, Partitions: []*internalv1.PartitionConfig{{Primary: "c", Epoch: 3}}}
 	for id := range uint64(2) {
-		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Id: id + 1, Name: string(rune('s' + id))}})
+		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Id: id + 1, Name: string(rune('s' + id))}})
 	}
 	c, err := catalogcache.New(st, nil, time.Now)
 	if err != nil {

@@ -12,29 +12,36 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
-// Append implements millracev1.IngestServer.
+// Append appends a request and waits for its result. It neither deduplicates records nor counts dead letters; see Frontend.
 func (ap *Appender) Append(ctx context.Context, req *millracev1.AppendRequest) (*millracev1.AppendResponse, error) {
-	received := time.Now()
+	return ap.call(ctx, req, ap.start)
+}
+
+// starter starts the append of a request, and has it answered.
+type starter func(context.Context, *request)
+
+// call admits a request, starts it, and waits for its response.
+func (ap *Appender) call(ctx context.Context, req *millracev1.AppendRequest, start starter) (*millracev1.AppendResponse, error) {
 	conn, leave := ap.Admission.conn(ctx)
 	defer leave()
-	claim := &claim{in: ap.Admission, conn: conn}
-	err := claim.resize(ctx, requestBytes(req))
+	claim, answered := &claim{in: ap.Admission, conn: conn}, make(chan *millracev1.AppendResponse, 1)
+	r := &request{AppendRequest: req, received: time.Now(), respond: func(resp *millracev1.AppendResponse) {
+		claim.free() // even if the client has gone
+		answered <- resp
+	}}
+	err := r.parse()
 	if err == nil {
-		if err = ap.Throttle(ctx, recordBytes(req), AdmissionWait); err != nil {
-			claim.free()
-		}
+		err = ap.admit(ctx, r, claim)
 	}
 	if err != nil {
+		claim.free()
 		ap.Refusals.Add(err)
 		return nil, err
 	}
-	answered := make(chan *millracev1.AppendResponse, 1)
-	ap.start(ctx, req, nil, received, func(r *millracev1.AppendResponse) {
-		claim.free() // even if the client has gone
-		answered <- r
-	})
+	start(ctx, r)
 	select {
 	case resp := <-answered:
 		if resp.Error != nil {
@@ -46,33 +53,26 @@ func (ap *Appender) Append(ctx context.Context, req *millracev1.AppendRequest) (
 	}
 }
 
-func refusalOf(req *millracev1.AppendRequest, err error) *millracev1.AppendResponse {
-	return &millracev1.AppendResponse{RequestId: req.RequestId, Error: fault.Status(err).Proto()}
+// admit waits for a request's memory, and for the rate limit of its role.
+func (ap *Appender) admit(ctx context.Context, r *request, claim *claim) error {
+	if err := claim.resize(ctx, r.memory()); err != nil {
+		return err
+	}
+	return ap.Throttle(ctx, r.appendedBytes(), AdmissionWait)
 }
 
-// requestBytes estimates the memory of a request, including its overhead.
-func requestBytes(req *millracev1.AppendRequest) int64 {
-	const overhead = 256
-	n := int64(overhead)
-	if req.Batch != nil {
-		n += int64(len(req.Batch.Payload))
-	}
-	for _, r := range req.Records.GetRecords() {
-		n += int64(len(r.Key)+len(r.Value)) + overhead
-	}
-	return n
+// refuse answers a request that has reached no partition.
+func (ap *Appender) refuse(r *request, err error) {
+	ap.Refusals.Add(err)
+	r.answer(nil, err)
 }
 
-// recordBytes returns the bytes that a request appends.
-func recordBytes(req *millracev1.AppendRequest) int64 {
-	n := int64(0)
-	if req.Batch != nil {
-		n = int64(len(req.Batch.Payload))
+// finish answers a request that has been started. An error was counted where it arose.
+func (ap *Appender) finish(r *request, resp *millracev1.AppendResponse, err error) {
+	if err == nil {
+		ap.Metrics.Appended(r.received)
 	}
-	for _, r := range req.Records.GetRecords() {
-		n += int64(len(r.Key) + len(r.Value))
-	}
-	return n
+	r.answer(resp, err)
 }
 
 // tickPatience is how long a tick that another node has received may take to arrive here. A later one may not have been issued yet.
@@ -95,77 +95,74 @@ func (ap *Appender) awaitSeen(ctx context.Context, seen ids.Tick) error {
 		WithReason(replica.ReasonNotOpen).WithRetryAfter(retry.Soon)
 }
 
-// start validates a request and starts its appends. answer is called once, from any goroutine. received is when a client's request arrived,
-// and is zero for a forwarded request. If pool is not nil, the caller gives up the memory of the batch's payload for reuse there.
-func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, pool *buffer.Pool, received time.Time, answer func(*millracev1.AppendResponse)) {
-	forwarded := received.IsZero()
-	if trace := ap.Tracer.Call(ctx, req.Stream); trace != nil && !forwarded {
-		reply := answer
-		answer = func(r *millracev1.AppendResponse) {
-			trace(r)
-			reply(r)
+// start is the starter that appends a request as it is.
+func (ap *Appender) start(ctx context.Context, r *request) {
+	if def, underPolicies, err := ap.validate(ctx, r); err != nil {
+		ap.refuse(r, err)
+	} else {
+		ap.startValid(ctx, r, def, underPolicies)
+	}
+}
+
+// validate begins the trace of a request, finds its stream, and makes all checks except those of startBatch.
+func (ap *Appender) validate(ctx context.Context, r *request) (def *streamv1.Stream, underPolicies bool, err error) {
+	if trace := ap.Tracer.Call(ctx, r.Stream); trace != nil && !r.forwarded() {
+		respond := r.respond
+		r.respond = func(resp *millracev1.AppendResponse) {
+			trace(resp)
+			respond(resp)
 		}
 	}
-	refuse := func(err error) {
-		ap.Refusals.Add(err)
-		answer(refusalOf(req, err))
+	if err := ap.awaitSeen(ctx, ids.Tick(r.SeenTick)); err != nil {
+		return nil, false, err
 	}
-	seen := ids.Tick(req.SeenTick)
-	if err := ap.awaitSeen(ctx, seen); err != nil {
-		refuse(err)
-		return
+	def, underPolicies, err = ap.target(ctx, r.Stream, r.forwarded())
+	switch {
+	case err != nil:
+	case r.Batch != nil && r.Records != nil:
+		err = fault.New(fault.Invalid, "an append to %q must contain either records or a batch, not both", r.Stream)
+	case r.records.Count() > 0:
+		err = ap.checkRecords(r.records)
+		if err == nil && underPolicies {
+			err = ap.CheckRecordPolicies(ctx, ids.Tick(r.SeenTick), def, r.records)
+		}
 	}
-	def, err := ap.Applied.Stream(ctx, req.Stream)
-	underPolicies := false
+	return def, underPolicies, err
+}
+
+// target returns a stream if the sender of ctx may append to it.
+func (ap *Appender) target(ctx context.Context, name string, forwarded bool) (def *streamv1.Stream, underPolicies bool, err error) {
+	def, err = ap.Applied.Stream(ctx, name)
 	if err == nil && !forwarded {
 		underPolicies, err = ap.Auth.AllowAppend(ctx, ap.Auth.Relation(def.Name))
 	}
-	if err != nil {
-		refuse(err)
-		return
+	if err == nil {
+		err = ap.checkWritable(ctx, def, forwarded)
 	}
-	if err := ap.checkWritable(ctx, def, forwarded); err != nil {
-		refuse(err)
-		return
-	}
+	return def, underPolicies, err
+}
+
+// startValid is start for a request that has passed validate.
+func (ap *Appender) startValid(ctx context.Context, r *request, def *streamv1.Stream, underPolicies bool) {
+	seen := ids.Tick(r.SeenTick)
 	switch {
-	case req.Batch != nil && req.Records != nil:
-		refuse(fault.New(fault.Invalid, "an append to %q must contain either records or a batch, not both", req.Stream))
-	case req.Batch != nil:
-		job := appendJob{stream: def, batch: req.Batch, seenTick: seen, since: ids.Tick(req.UnchangedSince), keys: req.ChangedKeys, forwarded: forwarded}
+	case r.Batch != nil:
+		job := appendJob{stream: def, batch: r.Batch, seenTick: seen, since: ids.Tick(r.UnchangedSince), keys: r.ChangedKeys, forwarded: r.forwarded()}
 		job.done = func(a *millracev1.Appended, err error) {
 			if err != nil {
-				answer(refusalOf(req, err)) // already counted where it was rejected
-				return
-			}
-			ap.Metrics.Appended(received)
-			answer(&millracev1.AppendResponse{RequestId: req.RequestId, Appended: []*millracev1.Appended{a}, Tick: a.Tick})
-		}
-		if err := ap.startBatch(ctx, job, pool, underPolicies); err != nil {
-			refuse(err)
-		}
-	case len(req.Records.GetRecords()) == 0:
-		answer(&millracev1.AppendResponse{RequestId: req.RequestId})
-	default:
-		err := ap.checkRecords(req.Records.Records)
-		if err == nil && underPolicies {
-			err = ap.CheckRecordPolicies(ctx, seen, def, req.Records.Records)
-		}
-		if err != nil {
-			refuse(err)
-			return
-		}
-		ap.appendRecords(ctx, def, req.Records.Records, seen, func(appended []*millracev1.Appended, err error) {
-			resp := &millracev1.AppendResponse{RequestId: req.RequestId, Appended: appended}
-			for _, a := range appended {
-				resp.Tick = max(resp.Tick, a.Tick)
-			}
-			if err != nil {
-				resp.Error = fault.Status(err).Proto()
+				ap.finish(r, nil, err)
 			} else {
-				ap.Metrics.Appended(received)
+				ap.finish(r, &millracev1.AppendResponse{Appended: []*millracev1.Appended{a}}, nil)
 			}
-			answer(resp)
+		}
+		if err := ap.startBatch(ctx, job, r.pool, underPolicies); err != nil {
+			ap.refuse(r, err)
+		}
+	case r.records.Count() == 0:
+		r.answer(nil, nil)
+	default:
+		ap.appendRecords(ctx, def, r.records, seen, func(appended []*millracev1.Appended, err error) {
+			ap.finish(r, &millracev1.AppendResponse{Appended: appended}, err)
 		})
 	}
 }

@@ -18,7 +18,9 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Limits are the settings of the append path.
@@ -44,7 +46,7 @@ type Auditor interface {
 
 // KeyFinder looks up primary keys in tables; see reading.TableReader.
 type KeyFinder interface {
-	FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
+	FindKey(ctx context.Context, log *streamv1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
 }
 
 // Committer commits writes to several logs at one tick.
@@ -54,7 +56,9 @@ type Committer interface {
 
 // AvroSchemas pins the schemas of Avro records to their stream before the records are appended.
 type AvroSchemas interface {
-	Admit(ctx context.Context, def *millracev1.Stream, values iter.Seq[[]byte]) (*millracev1.Stream, error)
+	Admit(ctx context.Context, def *streamv1.Stream, values iter.Seq[[]byte]) (*streamv1.Stream, error)
+	// Pin pins a schema if it is registered, and returns the stream's pinned schemas.
+	Pin(ctx context.Context, stream uint64, id uint32) (*millracev1.Avro, error)
 }
 
 // Observer measures the latency of appends.
@@ -114,7 +118,7 @@ func New(d Deps) *Appender {
 	a := &Appender{Deps: d, began: time.Now()}
 	a.open, a.close = context.WithCancel(context.Background())
 	a.batcher = newBatcher(a)
-	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, log: d.Log, refused: d.Refusals, maxStaleness: d.MaxStaleness, forwards: map[ids.NodeID]*forward{}}
+	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, scope: d.Scope, log: d.Log, refused: d.Refusals, maxStaleness: d.MaxStaleness, forwards: map[ids.NodeID]*forward{}}
 	return a
 }
 
@@ -145,7 +149,7 @@ func (ap *Appender) AwaitForwarders(ctx context.Context) {
 }
 
 // Place sets the key of each record and groups the records by partition.
-func (ap *Appender) Place(def *millracev1.Stream, records []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error) {
+func (ap *Appender) Place(def *streamv1.Stream, records formats.BatchBuilder) (map[ids.PartitionID]*formats.BatchBuilder, error) {
 	return ap.batcher.place(def, records, ap.width(def))
 }
 
@@ -153,18 +157,18 @@ func (ap *Appender) Place(def *millracev1.Stream, records []*millracev1.Record) 
 func (*Appender) Compress(b *millracev1.Batch) { Compress(b, nil, 1, 0) }
 
 // KeyExtractor lends a function that finds the key of a stream's record. The caller must call release.
-func (ap *Appender) KeyExtractor(def *millracev1.Stream) (extract func([]byte) ([]byte, bool), release func(), err error) {
+func (ap *Appender) KeyExtractor(def *streamv1.Stream) (extract func([]byte) ([]byte, bool), release func(), err error) {
 	return ap.batcher.extractor(def)
 }
 
 // Send sends the only batch of w to its partition's primary, without any checks. done is called once, from any goroutine.
-func (ap *Appender) Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error)) {
+func (ap *Appender) Send(ctx context.Context, stream *streamv1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error)) {
 	b := w.Batches[0]
 	ap.router.append(ctx, appendJob{stream: stream, batch: b.Batch, seenTick: seen, since: w.Since, keys: b.Keys, done: done})
 }
 
 // AdmitAvro is AvroSchemas.Admit.
-func (ap *Appender) AdmitAvro(ctx context.Context, def *millracev1.Stream, values iter.Seq[[]byte]) (*millracev1.Stream, error) {
+func (ap *Appender) AdmitAvro(ctx context.Context, def *streamv1.Stream, values iter.Seq[[]byte]) (*streamv1.Stream, error) {
 	return ap.Avro.Admit(ctx, def, values)
 }
 

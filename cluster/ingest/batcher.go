@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
@@ -16,21 +17,22 @@ import (
 type batcher struct {
 	appender *Appender
 
-	mu         sync.Mutex
-	queues     map[ids.StreamID]*queue
-	extractors map[ids.StreamID]extractors
-	spread     atomic.Uint32 // round robin for records without a key
+	mu      sync.Mutex
+	queues  map[ids.StreamID]*queue
+	parsers map[ids.StreamID]*parsers
+	spread  atomic.Uint32 // round robin for records without a key
 }
 
-// extractors is a pool of key extractors for one schema of a stream.
-type extractors struct {
-	avro   int // how many Avro schemas they know
-	schema uint32
-	pool   *sync.Pool // of func([]byte) ([]byte, bool)
+// parsers pools what reads the records of one schema of a stream.
+type parsers struct {
+	avro       int // how many Avro schemas they know
+	schema     uint32
+	extractors sync.Pool // of func([]byte) ([]byte, bool)
+	validators sync.Pool // of *formats.Decoder, without columns
 }
 
 func newBatcher(a *Appender) *batcher {
-	return &batcher{appender: a, queues: map[ids.StreamID]*queue{}, extractors: map[ids.StreamID]extractors{}}
+	return &batcher{appender: a, queues: map[ids.StreamID]*queue{}, parsers: map[ids.StreamID]*parsers{}}
 }
 
 // call tracks the records of one request across several lanes.
@@ -64,19 +66,18 @@ func (c *call) expect(more int) {
 }
 
 // add appends records, in order for each key. done is called once, when all are acknowledged or rejected.
-func (b *batcher) add(ctx context.Context, def *millracev1.Stream, records []*millracev1.Record, seen ids.Tick, done func([]*millracev1.Appended, error)) {
+func (b *batcher) add(ctx context.Context, def *streamv1.Stream, records formats.BatchBuilder, seen ids.Tick, done func([]*millracev1.Appended, error)) {
 	b.queue(def).add(ctx, part{def: def, records: records, seen: seen, c: &call{waiting: 1, done: done}})
 }
 
-// place sets the key of each record and groups the records by partition, out of the given number.
-func (b *batcher) place(def *millracev1.Stream, records []*millracev1.Record, partitions int) (map[ids.PartitionID][]*millracev1.Record, error) {
-	def, err := b.appender.Avro.Admit(b.appender.open, def, func(yield func([]byte) bool) {
-		for _, r := range records {
-			if !yield(r.Value) {
-				return
-			}
-		}
-	})
+// place sets the key of each record and groups the records by partition, out of the given number. The result may share the memory of records.
+func (b *batcher) place(def *streamv1.Stream, records formats.BatchBuilder, partitions int) (map[ids.PartitionID]*formats.BatchBuilder, error) {
+	sticky := ids.PartitionID(b.spread.Add(1) % uint32(partitions)) // one request's keyless records stay together
+	keyColumn := formats.HasKey(def)
+	if !keyColumn && records.Count() > 0 && !hasKeys(records) {
+		return map[ids.PartitionID]*formats.BatchBuilder{sticky: &records}, nil
+	}
+	def, err := b.appender.Avro.Admit(b.appender.open, def, records.Values)
 	if err != nil {
 		return nil, err
 	}
@@ -85,52 +86,46 @@ func (b *batcher) place(def *millracev1.Stream, records []*millracev1.Record, pa
 		return nil, err
 	}
 	defer release()
-	parts := map[ids.PartitionID][]*millracev1.Record{}
-	sticky := ids.PartitionID(b.spread.Add(1) % uint32(partitions)) // one request's keyless records stay together
-	var keys []byte                                                 // the memory of all extracted keys
-	last, run := sticky, 0                                          // the records from run on all go to partition last
-	for i, r := range records {
+	shares := map[ids.PartitionID]*formats.BatchBuilder{}
+	for it := formats.NewIter(records.Payload()); it.Next(); {
 		p := sticky
-		if key, ok := extract(r.Value); ok {
-			start := len(keys)
-			keys = append(keys, key...)
-			if r.Key = keys[start:len(keys):len(keys)]; len(key) == 0 {
-				r.Key = nil
-			}
-			p = ring.Partition(r.Key, partitions)
-		} else if r.Key != nil && (!formats.HasKey(def) || tombstone(def, r.Value)) {
-			p = ring.Partition(r.Key, partitions)
+		key, hasKey := it.Key()
+		if extracted, ok := extract(it.Value()); ok {
+			key, hasKey, p = extracted, len(extracted) > 0, ring.Partition(extracted, partitions)
+		} else if hasKey && (!keyColumn || tombstone(def, it.Value())) {
+			p = ring.Partition(key, partitions)
 		}
-		if p != last && run < i {
-			parts[last], run = append(parts[last], records[run:i]...), i
+		share := shares[p]
+		if share == nil {
+			share = &formats.BatchBuilder{}
+			share.Grow(0, records.Bytes()/partitions*3/2) // with room for the keys, and for skew
+			shares[p] = share
 		}
-		last = p
+		share.AddWithHeaders(key, hasKey, it.Value(), it.EncodedHeaders())
 	}
-	if run < len(records) {
-		parts[last] = append(parts[last], records[run:]...)
+	return shares, nil
+}
+
+func hasKeys(records formats.BatchBuilder) bool {
+	for it := formats.NewIter(records.Payload()); it.Next(); {
+		if _, hasKey := it.Key(); hasKey {
+			return true
+		}
 	}
-	return parts, nil
+	return false
 }
 
 // tombstone reports whether a record deletes the row with its key.
-func tombstone(def *millracev1.Stream, value []byte) bool {
+func tombstone(def *streamv1.Stream, value []byte) bool {
 	return len(def.PrimaryKey) > 0 && len(value) == 0
 }
 
 // extractor lends a key extractor for a stream. The caller must call release.
-func (b *batcher) extractor(def *millracev1.Stream) (extract func([]byte) ([]byte, bool), release func(), err error) {
+func (b *batcher) extractor(def *streamv1.Stream) (extract func([]byte) ([]byte, bool), release func(), err error) {
 	if !formats.HasKey(def) {
 		return func([]byte) ([]byte, bool) { return nil, false }, func() {}, nil
 	}
-	id := ids.StreamID(def.Id)
-	b.mu.Lock()
-	x := b.extractors[id]
-	if x.pool == nil || x.schema != def.Schema || x.avro != len(def.Avro.GetSchemas()) {
-		x = extractors{schema: def.Schema, avro: len(def.Avro.GetSchemas()), pool: &sync.Pool{}}
-		b.extractors[id] = x
-	}
-	b.mu.Unlock()
-	pool := x.pool
+	pool := &b.parsersOf(def).extractors
 	ke, _ := pool.Get().(func([]byte) ([]byte, bool))
 	if ke == nil {
 		if ke, err = formats.NewKeyExtractor(def); err != nil {
@@ -140,7 +135,19 @@ func (b *batcher) extractor(def *millracev1.Stream) (extract func([]byte) ([]byt
 	return ke, func() { pool.Put(ke) }, nil
 }
 
-func (b *batcher) queue(def *millracev1.Stream) *queue {
+// parsersOf returns the parsers for a definition of a stream.
+func (b *batcher) parsersOf(def *streamv1.Stream) *parsers {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.parsers[ids.StreamID(def.Id)]
+	if p == nil || p.schema != def.Schema || p.avro != len(def.Avro.GetSchemas()) {
+		p = &parsers{schema: def.Schema, avro: len(def.Avro.GetSchemas())}
+		b.parsers[ids.StreamID(def.Id)] = p
+	}
+	return p
+}
+
+func (b *batcher) queue(def *streamv1.Stream) *queue {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q := b.queues[ids.StreamID(def.Id)]
@@ -161,9 +168,9 @@ func (b *batcher) configure(c *catalogcache.Snapshot) {
 			delete(b.queues, id)
 		}
 	}
-	for id := range b.extractors {
+	for id := range b.parsers {
 		if c.Streams[id] == nil {
-			delete(b.extractors, id)
+			delete(b.parsers, id)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/buffer"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -97,7 +98,7 @@ func compressed(buf *[]byte, src []byte, most int) bool {
 }
 
 // replicas returns the number of replicas of a stream's partition.
-func (ap *Appender) replicas(def *millracev1.Stream, partition int) int {
+func (ap *Appender) replicas(def *streamv1.Stream, partition int) int {
 	c := ap.Applied.Snapshot()
 	if at, _, ok := c.Place(def, partition); ok && int(at) < len(c.State.Partitions) {
 		return max(len(c.State.Partitions[at].Replicas), 1)

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -54,42 +54,35 @@ type openBatch struct {
 	until time.Time         // when to stop resending
 }
 
-// reserve allocates at once the memory for as many of the records as the batch can hold.
-func (o *openBatch) reserve(records []*millracev1.Record) {
-	n, size := 0, 0
-	for ; n < len(records) && o.b.Bytes()+size+len(records[n].Key)+len(records[n].Value) <= batchBytes; n++ {
-		size += len(records[n].Key) + len(records[n].Value)
+// add appends a part. The first one is not copied, because often no other follows.
+func (o *openBatch) add(p part) {
+	if len(o.parts) == 0 {
+		o.b = p.records
+	} else {
+		o.b.AddAll(p.records)
 	}
-	o.b.Grow(n, size)
+	o.keys = commits.AppendKeyHashes(o.keys, p.def, p.records)
+	o.seen, o.parts = max(o.seen, p.seen), append(o.parts, p)
 }
 
 func byNumber(a, b *openBatch) int { return cmp.Compare(a.number, b.number) }
 
 func (l *lane) add(ctx context.Context, p part) {
 	l.mu.Lock()
-	for records := p.records; len(records) > 0; {
+	for rest := p.records; rest.Count() > 0; {
 		if l.open == nil {
 			l.batches++
 			l.open = &openBatch{number: l.batches}
 			l.queue.enter()
 		}
 		o := l.open
-		o.reserve(records)
-		n := 0
-		for n < len(records) && (o.b.Bytes() == 0 || o.b.Bytes()+len(records[n].Key)+len(records[n].Value) <= batchBytes) {
-			if o.b.Add(records[n].Key, records[n].Key != nil, records[n].Value); len(p.def.PrimaryKey) > 0 {
-				o.keys = append(o.keys, logformat.KeyHash(records[n].Key))
-			}
-			n++
+		if p.records = rest.Cut(batchBytes-o.b.Bytes(), len(o.parts) == 0); p.records.Count() > 0 {
+			o.add(p)
 		}
-		if n > 0 {
-			p.records, records = records[:n], records[n:]
-			o.seen, o.parts = max(o.seen, p.seen), append(o.parts, p)
-		}
-		if len(records) > 0 {
+		if rest.Count() > 0 {
 			l.full, l.open = append(l.full, o), nil
 		}
-		if n > 0 && len(records) > 0 {
+		if p.records.Count() > 0 && rest.Count() > 0 {
 			p.c.expect(1) // the call continues in the next batch
 		}
 	}
@@ -199,8 +192,8 @@ func (o *openBatch) finish(a *millracev1.Appended, err error) {
 			p.c.finish(nil, err)
 			continue
 		}
-		p.c.finish([]*millracev1.Appended{{Partition: a.Partition, BaseOffset: offset, Count: uint32(len(p.records)), Tick: a.Tick}}, nil)
-		offset += uint64(len(p.records))
+		p.c.finish([]*millracev1.Appended{{Partition: a.Partition, BaseOffset: offset, Count: uint32(p.records.Count()), Tick: a.Tick}}, nil)
+		offset += uint64(p.records.Count())
 	}
 }
 

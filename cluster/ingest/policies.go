@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -16,11 +17,11 @@ import (
 
 // PolicyChecker tests records against the INSERT policies of a stream. raw and m are as for formats.Decoder.Decode.
 type PolicyChecker interface {
-	CheckBatch(ctx context.Context, who access.Identity, seen ids.Tick, stream *millracev1.Stream, raw []byte, m formats.Meta) error
+	CheckBatch(ctx context.Context, who access.Identity, seen ids.Tick, stream *streamv1.Stream, raw []byte, m formats.Meta) error
 }
 
 // CheckPolicies is PolicyChecker.CheckBatch for the client of ctx. It records a denial in the audit log.
-func (ap *Appender) CheckPolicies(ctx context.Context, seen ids.Tick, def *millracev1.Stream, raw []byte, m formats.Meta) error {
+func (ap *Appender) CheckPolicies(ctx context.Context, seen ids.Tick, def *streamv1.Stream, raw []byte, m formats.Meta) error {
 	who, err := ap.Auth.Who(ctx)
 	if err != nil {
 		return err
@@ -35,17 +36,11 @@ func (ap *Appender) CheckPolicies(ctx context.Context, seen ids.Tick, def *millr
 }
 
 // CheckRecordPolicies is CheckPolicies for single records.
-func (ap *Appender) CheckRecordPolicies(ctx context.Context, seen ids.Tick, def *millracev1.Stream, records []*millracev1.Record) error {
-	if def.Avro != nil {
-		if _, err := ap.batcher.place(def, records, 1); err != nil { // pins the records' schemas
-			return err
-		}
+func (ap *Appender) CheckRecordPolicies(ctx context.Context, seen ids.Tick, def *streamv1.Stream, records formats.BatchBuilder) error {
+	if _, err := ap.Avro.Admit(ap.open, def, records.Values); err != nil {
+		return err
 	}
-	var batch formats.BatchBuilder
-	for _, r := range records {
-		batch.Add(r.Key, r.Key != nil, r.Value)
-	}
-	return ap.CheckPolicies(ctx, seen, def, batch.Payload(), formats.Meta{Schema: def.Schema})
+	return ap.CheckPolicies(ctx, seen, def, records.Payload(), formats.Meta{Schema: def.Schema})
 }
 
 // checkBatchPolicies is CheckPolicies for a batch that checkBatch has accepted.

@@ -5,13 +5,14 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // part is a call's records, or its share of a batch.
 type part struct {
-	def     *millracev1.Stream
-	records []*millracev1.Record
+	def     *streamv1.Stream
+	records formats.BatchBuilder
 	seen    ids.Tick
 	c       *call
 }
@@ -20,7 +21,7 @@ type part struct {
 // one. The queue therefore holds back new records until the old lanes are idle, and then places the refused records again before them.
 type queue struct {
 	appender *Appender
-	def      *millracev1.Stream // identifies the stream
+	def      *streamv1.Stream // identifies the stream
 
 	mu      sync.Mutex
 	lanes   []lane // by partition; replaced only by replay, while nothing else is active
@@ -62,7 +63,7 @@ func (q *queue) dispatch(ctx context.Context, p part) {
 	}
 	p.c.expect(len(shares) - 1)
 	for at, records := range shares {
-		p.records = records
+		p.records = *records
 		q.lanes[at].add(ctx, p)
 	}
 }

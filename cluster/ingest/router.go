@@ -18,10 +18,12 @@ import (
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // ForwardedKey is the response header with which a node accepts a stream of forwarded appends.
@@ -35,7 +37,7 @@ const answerWait = time.Second
 
 // appendJob is one batch on its way to its partition's primary. done is called once, from any goroutine.
 type appendJob struct {
-	stream    *millracev1.Stream
+	stream    *streamv1.Stream
 	batch     *millracev1.Batch
 	lease     *buffer.Lease // of its payload; may be nil
 	seenTick  ids.Tick
@@ -67,6 +69,7 @@ type router struct {
 	peers   *peers.Pool
 	applied *catalogcache.Applied
 	tracer  Tracer
+	scope   *lifetime.Scope
 	log     *slog.Logger
 	refused *fault.Counts // batches that reached no primary
 
@@ -124,9 +127,12 @@ func (r *router) appendHere(job appendJob) {
 			return
 		}
 		r.tracer.Appended(job.stream.Name, job.at, res, start)
-		job.done(&millracev1.Appended{
-			Partition: job.batch.Partition, BaseOffset: uint64(res.BaseOffset), Count: res.Count, Tick: uint64(res.Tick),
-		}, nil)
+		appended := &millracev1.Appended{Partition: job.batch.Partition, BaseOffset: uint64(res.BaseOffset), Count: res.Count, Tick: uint64(res.Tick)}
+		if res.Duplicate {
+			r.scope.Go(func() { job.done(r.confirmDuplicate(job, appended)) }) // must not block the log's goroutine
+			return
+		}
+		job.done(appended, nil)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/sample"
 )
@@ -46,7 +47,7 @@ func (ap *Appender) AppendSamples(ctx context.Context, stream string, samples *s
 }
 
 // sendAll appends batches concurrently, and raises a tick to theirs. If those that failed are certainly in no log, it returns them.
-func (ap *Appender) sendAll(ctx context.Context, def *millracev1.Stream, batches []*millracev1.Batch, seen ids.Tick, tick *ids.Tick) (refused []*millracev1.Batch, err error) {
+func (ap *Appender) sendAll(ctx context.Context, def *streamv1.Stream, batches []*millracev1.Batch, seen ids.Tick, tick *ids.Tick) (refused []*millracev1.Batch, err error) {
 	ticks, errs, answered := make([]ids.Tick, len(batches)), make([]error, len(batches)), make(chan struct{}, len(batches))
 	for i, b := range batches {
 		ap.router.append(ctx, appendJob{stream: def, batch: b, seenTick: seen, done: func(a *millracev1.Appended, err error) {

@@ -20,9 +20,12 @@ type Stream interface {
 	Send(*millracev1.AppendResponse) error
 }
 
-// Serve serves a stream of appends, from another node if forwarded is true. It stops reading while too many bytes are in flight, so gRPC's
-// flow control applies backpressure.
-func (ap *Appender) Serve(stream Stream, forwarded bool) error {
+// ServeForwarded serves a stream of appends from another node.
+func (ap *Appender) ServeForwarded(stream Stream) error { return ap.serve(stream, nil) }
+
+// serve serves a client's stream of appends with start, or another node's if start is nil. It stops reading while too many bytes are in flight, so
+// gRPC's flow control applies backpressure.
+func (ap *Appender) serve(stream Stream, start starter) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	out := newOutbox()
@@ -34,10 +37,10 @@ func (ap *Appender) Serve(stream Stream, forwarded bool) error {
 	}()
 	var err error
 	inFlight := semaphore.NewWeighted(ap.ConnInFlightBytes)
-	if forwarded {
+	if start == nil {
 		err = ap.receiveForwarded(ctx, stream, inFlight, out)
 	} else {
-		err = ap.receive(ctx, cancel, stream, inFlight, out)
+		err = ap.receive(ctx, cancel, stream, inFlight, out, start)
 	}
 	// Answer every accepted request before the stream ends, so that a client that closes its side gets all results.
 	if err == nil {
@@ -52,7 +55,7 @@ func (ap *Appender) Serve(stream Stream, forwarded bool) error {
 
 // receive reads a client's appends. It pauses while the node or the connection is at its memory limit, and rejects a request that turns out
 // not to fit. fail cancels ctx.
-func (ap *Appender) receive(ctx context.Context, fail context.CancelCauseFunc, stream Stream, inFlight *semaphore.Weighted, out *outbox) error {
+func (ap *Appender) receive(ctx context.Context, fail context.CancelCauseFunc, stream Stream, inFlight *semaphore.Weighted, out *outbox, start starter) error {
 	conn, leave := ap.Admission.conn(ctx)
 	defer leave()
 	lanes := newWorkers(ap.Scope.Guarded, fail)
@@ -72,31 +75,27 @@ func (ap *Appender) receive(ctx context.Context, fail context.CancelCauseFunc, s
 			}
 			return err
 		}
-		received := time.Now()
-		size = requestBytes(req)
+		r := &request{AppendRequest: req, received: time.Now(), pool: ap.Logs.Buffers()}
+		refusal := r.parse()
+		size = r.memory()
 		weight := min(size, ap.ConnInFlightBytes)
 		if err := inFlight.Acquire(ctx, weight); err != nil {
 			claim.free()
 			return fault.Wrap(fault.Canceled, err, "append stream")
 		}
-		err = claim.resize(ctx, size)
-		if err == nil {
-			err = ap.Throttle(ctx, recordBytes(req), AdmissionWait)
-		}
-		if err != nil {
-			ap.Refusals.Add(err)
-			out.put(refusalOf(req, err))
+		r.respond = func(resp *millracev1.AppendResponse) {
+			out.put(resp)
 			claim.free()
 			inFlight.Release(weight)
+		}
+		if refusal == nil {
+			refusal = ap.admit(ctx, r, claim)
+		}
+		if refusal != nil {
+			ap.refuse(r, refusal)
 			continue
 		}
-		lanes.do(req.Batch.GetPartition(), len(req.Batch.GetPayload()), func() {
-			ap.start(ctx, req, ap.Logs.Buffers(), received, func(r *millracev1.AppendResponse) {
-				out.put(r)
-				claim.free()
-				inFlight.Release(weight)
-			})
-		})
+		lanes.do(req.Batch.GetPartition(), len(req.Batch.GetPayload()), func() { start(ctx, r) })
 	}
 }
 
@@ -111,14 +110,19 @@ func (ap *Appender) receiveForwarded(ctx context.Context, stream Stream, inFligh
 			return err
 		}
 		ap.forwardedAt.Store(int64(time.Since(ap.began)))
-		weight := min(requestBytes(req), ap.ConnInFlightBytes)
+		r := &request{AppendRequest: req, pool: ap.Logs.Buffers()}
+		if err := r.parse(); err != nil {
+			return err
+		}
+		weight := min(r.memory(), ap.ConnInFlightBytes)
 		if err := inFlight.Acquire(ctx, weight); err != nil {
 			return fault.Wrap(fault.Canceled, err, "append stream")
 		}
-		ap.start(ctx, req, ap.Logs.Buffers(), time.Time{}, func(r *millracev1.AppendResponse) {
-			out.put(r)
+		r.respond = func(resp *millracev1.AppendResponse) {
+			out.put(resp)
 			inFlight.Release(weight)
-		})
+		}
+		ap.start(ctx, r)
 	}
 }
 

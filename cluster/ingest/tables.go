@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -25,7 +26,7 @@ func (ap *Appender) RowGuard() rowguard.Guard {
 }
 
 // tableWriter returns the client of ctx, and its rowguard.Writer if its records, which are placed by width, need inspection.
-func (ap *Appender) tableWriter(ctx context.Context, def *millracev1.Stream, width int) (access.Identity, *rowguard.Writer, error) {
+func (ap *Appender) tableWriter(ctx context.Context, def *streamv1.Stream, width int) (access.Identity, *rowguard.Writer, error) {
 	if len(def.PrimaryKey) == 0 {
 		return access.Identity{}, nil, nil
 	}
@@ -86,16 +87,16 @@ func (ap *Appender) insertBatch(ctx context.Context, b *rowguard.Batch, job appe
 
 // insertRecords appends the records of an insert-only client, as one batch for each partition. It returns those that must be placed again, because
 // the table no longer has the width.
-func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *millracev1.Stream, records []*millracev1.Record, width int, seen ids.Tick) (
-	appended []*millracev1.Appended, again []*millracev1.Record, err error,
+func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *streamv1.Stream, records formats.BatchBuilder, width int, seen ids.Tick) (
+	appended []*millracev1.Appended, again formats.BatchBuilder, err error,
 ) {
 	parts, err := ap.batcher.place(def, records, width)
 	if err != nil {
-		return nil, nil, err
+		return nil, again, err
 	}
 	jobs, batches, err := inspectParts(w, def, parts, width)
 	if err != nil {
-		return nil, nil, err
+		return nil, again, err
 	}
 	results := make([]*millracev1.Appended, len(jobs))
 	err = ap.RowGuard().Append(ctx, batches, false, func(pending []*rowguard.Batch) {
@@ -113,7 +114,7 @@ func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *
 		case results[i] != nil:
 			appended = append(appended, results[i])
 		case staleWidth(b.Err) || fault.HasReason(b.Err, replica.ReasonChanged):
-			again = append(again, parts[ids.PartitionID(jobs[i].batch.Partition)]...)
+			again.AddAll(*parts[ids.PartitionID(jobs[i].batch.Partition)])
 		case staleWidth(err): // another failure takes precedence
 			err = b.Err
 		}
@@ -122,12 +123,9 @@ func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *
 }
 
 // inspectParts builds and inspects one batch for each partition that gets records.
-func inspectParts(w *rowguard.Writer, def *millracev1.Stream, parts map[ids.PartitionID][]*millracev1.Record, width int) (jobs []appendJob, batches []*rowguard.Batch, err error) {
+func inspectParts(w *rowguard.Writer, def *streamv1.Stream, parts map[ids.PartitionID]*formats.BatchBuilder, width int) (jobs []appendJob, batches []*rowguard.Batch, err error) {
 	for _, p := range slices.Sorted(maps.Keys(parts)) {
-		var builder formats.BatchBuilder
-		for _, r := range parts[p] {
-			builder.Add(r.Key, r.Key != nil, r.Value)
-		}
+		builder := parts[p]
 		batch := builder.Batch(p)
 		batch.Width = uint32(width)
 		if w.InsertOnly() && builder.Bytes() > MaxBatchBytes {
@@ -144,9 +142,9 @@ func inspectParts(w *rowguard.Writer, def *millracev1.Stream, parts map[ids.Part
 }
 
 // appendRecords appends a client's records to a stream or table. done is called once.
-func (ap *Appender) appendRecords(ctx context.Context, def *millracev1.Stream, records []*millracev1.Record, seen ids.Tick, done func([]*millracev1.Appended, error)) {
-	if def.Avro != nil && len(def.PrimaryKey) > 0 {
-		if _, err := ap.batcher.place(def, records, 1); err != nil { // pins the records' schemas
+func (ap *Appender) appendRecords(ctx context.Context, def *streamv1.Stream, records formats.BatchBuilder, seen ids.Tick, done func([]*millracev1.Appended, error)) {
+	if len(def.PrimaryKey) > 0 {
+		if _, err := ap.Avro.Admit(ap.open, def, records.Values); err != nil {
 			done(nil, err)
 			return
 		}
@@ -178,7 +176,7 @@ func (ap *Appender) appendRecords(ctx context.Context, def *millracev1.Stream, r
 }
 
 // inspectRecords returns the refusal of records that the writer may not append.
-func (ap *Appender) inspectRecords(w *rowguard.Writer, def *millracev1.Stream, records []*millracev1.Record, width int) error {
+func (ap *Appender) inspectRecords(w *rowguard.Writer, def *streamv1.Stream, records formats.BatchBuilder, width int) error {
 	parts, err := ap.batcher.place(def, records, width)
 	if err == nil {
 		_, _, err = inspectParts(w, def, parts, width)

@@ -2,7 +2,6 @@ package ingest
 
 import (
 	"context"
-	"time"
 
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/rowguard"
@@ -11,86 +10,112 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // AppendTogether implements millracev1.IngestServer.
 func (ap *Appender) AppendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest) (*millracev1.AppendTogetherResponse, error) {
-	return ap.commitRequest(ctx, req, nil)
+	seen := ids.Tick(req.SeenTick)
+	parts, free, err := ap.admitTogether(ctx, seen, req.Streams...)
+	if err != nil {
+		return nil, err
+	}
+	defer free()
+	res, _, err := ap.commit(ctx, seen, parts, nil)
+	if err != nil {
+		return nil, err
+	}
+	return &millracev1.AppendTogetherResponse{Tick: uint64(res.Tick)}, nil
+}
+
+// streamRecords are a client's validated records for one stream or table.
+type streamRecords struct {
+	def     *streamv1.Stream
+	records formats.BatchBuilder
+}
+
+// admitTogether validates the records of an atomic append, and waits for their memory and for the role's rate limit. The caller must call free.
+func (ap *Appender) admitTogether(ctx context.Context, seen ids.Tick, streams ...*millracev1.StreamRecords) (parts []streamRecords, free func(), err error) {
+	if err := ap.awaitSeen(ctx, seen); err != nil {
+		return nil, nil, err
+	}
+	size := int64(0)
+	for _, s := range streams {
+		records := formats.EncodeRecords(s.Records)
+		def, underPolicies, err := ap.target(ctx, s.Stream, false)
+		if err == nil {
+			err = ap.checkRecords(records)
+		}
+		if err == nil && underPolicies {
+			err = ap.CheckRecordPolicies(ctx, seen, def, records)
+		}
+		if err != nil {
+			return nil, nil, fault.Wrap(fault.KindOf(err), err, "stream %q", s.Stream)
+		}
+		parts, size = append(parts, streamRecords{def, records}), size+int64(records.Bytes())
+	}
+	// The request is already in memory, so claim it without reserving first.
+	conn, leave := ap.Admission.conn(ctx)
+	claim := &claim{in: ap.Admission, conn: conn}
+	free = func() {
+		claim.free()
+		leave()
+	}
+	if err = claim.resize(ctx, size); err == nil {
+		err = ap.Throttle(ctx, size, AdmissionWait)
+	}
+	if err != nil {
+		free()
+		return nil, nil, err
+	}
+	return parts, free, nil
 }
 
 // ownWrites adds the node's own records to a client's commit, and the writers that inspect them.
 type ownWrites func(*commits.Set, map[ids.StreamID]*rowguard.Writer) error
 
-// commitRequest commits the records of a request. own may be nil.
-func (ap *Appender) commitRequest(ctx context.Context, req *millracev1.AppendTogetherRequest, own ownWrites) (*millracev1.AppendTogetherResponse, error) {
-	until := time.Now().Add(ap.StatementTimeout)
-	return retry.Call(ctx, retry.Promptly, func(int) (*millracev1.AppendTogetherResponse, bool, error) {
-		resp, err := ap.appendTogether(ctx, req, own)
+// commit commits some parts atomically, and returns the runs of each. own may be nil.
+func (ap *Appender) commit(ctx context.Context, seen ids.Tick, parts []streamRecords, own ownWrites) (res commits.Result, runs [][]commits.Run, err error) {
+	ctx, cancel := retry.WithinDeadline(ctx, ap.StatementTimeout)
+	defer cancel()
+	err = retry.Do(ctx, retry.Promptly, func(int) (again bool, err error) {
+		res, runs, err = ap.commitOnce(ctx, seen, parts, own)
 		// A commit that is refused for a width has no effect, so all records are placed again.
-		return resp, staleWidth(err) && !time.Now().After(until), err
+		return staleWidth(err), err
 	})
+	return res, runs, err
 }
 
-func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest, own ownWrites) (*millracev1.AppendTogetherResponse, error) {
-	seen, size := ids.Tick(req.SeenTick), int64(0)
-	if err := ap.awaitSeen(ctx, seen); err != nil {
-		return nil, err
-	}
-	set := commits.NewSet(ap.Applied, ap)
+func (ap *Appender) commitOnce(ctx context.Context, seen ids.Tick, parts []streamRecords, own ownWrites) (res commits.Result, runs [][]commits.Run, err error) {
+	set, runs := commits.NewSet(ap.Applied, ap), make([][]commits.Run, len(parts))
 	var who access.Identity
 	writers := map[ids.StreamID]*rowguard.Writer{} // by the table's log
-	for _, part := range req.Streams {
-		def, err := ap.Applied.Stream(ctx, part.Stream)
-		underPolicies := false
-		if err == nil {
-			underPolicies, err = ap.Auth.AllowAppend(ctx, ap.Auth.Relation(def.Name))
-		}
-		if err == nil {
-			err = ap.checkWritable(ctx, def, false)
-		}
-		if err == nil {
-			err = ap.checkRecords(part.Records)
-		}
-		if err == nil && underPolicies {
-			err = ap.CheckRecordPolicies(ctx, seen, def, part.Records)
-		}
-		if err == nil {
-			err = set.AddRecords(def, part.Records)
-		}
-		if err == nil && len(def.PrimaryKey) > 0 {
-			who, writers[ids.StreamID(def.Id)], err = ap.tableWriter(ctx, def, ap.width(def))
+	for i, p := range parts {
+		runs[i], err = set.AddEncoded(p.def, p.records)
+		if err == nil && len(p.def.PrimaryKey) > 0 {
+			who, writers[ids.StreamID(p.def.Id)], err = ap.tableWriter(ctx, p.def, ap.width(p.def))
 		}
 		if err != nil {
-			return nil, fault.Wrap(fault.KindOf(err), err, "stream %q", part.Stream)
-		}
-		for _, r := range part.Records {
-			size += int64(len(r.Key) + len(r.Value))
+			return res, nil, fault.Wrap(fault.KindOf(err), err, "stream %q", p.def.Name)
 		}
 	}
 	if own != nil {
 		if err := own(set, writers); err != nil {
-			return nil, err
+			return res, nil, err
 		}
 	}
-	// The request is already in memory, so claim it without reserving first.
-	conn, leave := ap.Admission.conn(ctx)
-	defer leave()
-	claim := &claim{in: ap.Admission, conn: conn}
-	if err := claim.resize(ctx, size); err != nil {
-		return nil, err
+	res, err = ap.commitInspected(ctx, seen, set.Writes(), writers)
+	ap.refusedRows(who, "", err)
+	return res, runs, err
+}
+
+// positionsOf returns the positions of committed records.
+func positionsOf(runs []commits.Run, res commits.Result) (out []*millracev1.Appended) {
+	for _, r := range runs {
+		out = append(out, r.Appended(res))
 	}
-	defer claim.free()
-	if err := ap.Throttle(ctx, size, AdmissionWait); err != nil {
-		return nil, err
-	}
-	ctx, cancel := retry.WithinDeadline(ctx, ap.StatementTimeout)
-	defer cancel()
-	res, err := ap.commitInspected(ctx, seen, set.Writes(), writers)
-	if err != nil {
-		ap.refusedRows(who, "", err)
-		return nil, err
-	}
-	return &millracev1.AppendTogetherResponse{Tick: uint64(res.Tick)}, nil
+	return out
 }
 
 // commitInspected commits writes after authorizing their effect on the tables that have a writer.

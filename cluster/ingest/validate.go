@@ -13,13 +13,14 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
 
 // checkWritable is catalog.CheckAppend for the sender of ctx.
-func (ap *Appender) checkWritable(ctx context.Context, def *millracev1.Stream, forwarded bool) error {
+func (ap *Appender) checkWritable(ctx context.Context, def *streamv1.Stream, forwarded bool) error {
 	c, by := ap.Applied.Snapshot(), catalog.ClientProducer
 	log := c.Streams[ids.StreamID(def.Id)]
 	switch {
@@ -36,11 +37,27 @@ func (ap *Appender) checkWritable(ctx context.Context, def *millracev1.Stream, f
 // MaxBatchBytes bounds a batch's payload, in bytes.
 var MaxBatchBytes = partition.DefaultConfig().MaxBatchBytes
 
-func (ap *Appender) checkRecords(records []*millracev1.Record) error {
-	for i, r := range records {
-		if n := len(r.Key) + len(r.Value); n > ap.MaxRecordBytes {
-			return RecordTooLarge(i, n, ap.MaxRecordBytes)
+// checkRecords rejects records that are too large, or that some node would misread.
+func (ap *Appender) checkRecords(records formats.BatchBuilder) error {
+	upgraded := catalog.Upgraded(ap.Applied.State())
+	if upgraded && records.Bytes() <= ap.MaxRecordBytes {
+		return nil
+	}
+	for i, it := 0, formats.NewIter(records.Payload()); it.Next(); i++ {
+		if err := ap.checkRecord(i, &it); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+// checkRecord is checkRecords for the i-th record of a request.
+func (ap *Appender) checkRecord(i int, it *formats.Iter) error {
+	if it.Size() > ap.MaxRecordBytes {
+		return RecordTooLarge(i, it.Size(), ap.MaxRecordBytes)
+	}
+	if it.EncodedHeaders() != nil {
+		return catalog.RequireUpgrade(ap.Applied.State(), "a header in a record of gRPC")
 	}
 	return nil
 }
@@ -53,7 +70,7 @@ func RecordTooLarge(i, n, limit int) error {
 var rawBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // checkBatch rejects a batch that no reader could decode, because it could never be removed once appended.
-func (ap *Appender) checkBatch(def *millracev1.Stream, b *millracev1.Batch) error {
+func (ap *Appender) checkBatch(def *streamv1.Stream, b *millracev1.Batch) error {
 	if formats.Checksum(b.Payload) != b.Crc32C {
 		return fault.New(fault.Invalid, "batch of partition %d has a wrong checksum", b.Partition).WithReason("BATCH_CHECKSUM")
 	}
@@ -74,9 +91,10 @@ func (ap *Appender) checkBatch(def *millracev1.Stream, b *millracev1.Batch) erro
 	count := 0
 	it := formats.NewIter(raw)
 	for it.Next() {
-		key, _ := it.Key()
-		if n := len(key) + len(it.Value()); n > ap.MaxRecordBytes {
-			return RecordTooLarge(count, n, ap.MaxRecordBytes)
+		if it.Size() > ap.MaxRecordBytes || it.EncodedHeaders() != nil { // most records need no call
+			if err := ap.checkRecord(count, &it); err != nil {
+				return err
+			}
 		}
 		count++
 	}
@@ -95,7 +113,7 @@ const reasonMisplacedKey = "MISPLACED_KEY"
 // checkPlacement rejects a batch for a table that has a record outside the partition of its key, because one key in two partitions would become
 // two rows. The keys are checked if the client may have extracted them by outdated rules, or states no width and the table has had several. It sets
 // the batch's width.
-func (ap *Appender) checkPlacement(def *millracev1.Stream, b *millracev1.Batch, raw []byte) (err error) {
+func (ap *Appender) checkPlacement(def *streamv1.Stream, b *millracev1.Batch, raw []byte) (err error) {
 	if len(def.PrimaryKey) == 0 {
 		return nil
 	}
@@ -133,7 +151,7 @@ func (ap *Appender) checkPlacement(def *millracev1.Stream, b *millracev1.Batch, 
 
 // knowsReading reports whether the client extracted keys by the same rules as def. placedBy is the client's schema number plus one, or 0 if
 // unknown.
-func knowsReading(def *millracev1.Stream, placedBy uint32) bool {
+func knowsReading(def *streamv1.Stream, placedBy uint32) bool {
 	if placedBy == 0 {
 		return record.ReadsExactly(def.Reading)
 	}

@@ -10,19 +10,20 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // A batch states the width by which its records were placed. Only the primary refuses an outdated one, after it has checked for a duplicate: the
 // sender must learn whether an earlier attempt succeeded before it places the records again.
 
 // width returns the number of partitions that a stream or table has now.
-func (ap *Appender) width(def *millracev1.Stream) int { return ap.Applied.Snapshot().PartitionsOf(def) }
+func (ap *Appender) width(def *streamv1.Stream) int { return ap.Applied.Snapshot().PartitionsOf(def) }
 
 // staleWidth reports whether a batch is in no log because its stream has been widened.
 func staleWidth(err error) bool { return fault.HasReason(err, catalog.ReasonStaleWidth) }
 
 // awaitWider waits until this node knows of the widening for which a primary has refused a batch, or until the stream is dropped.
-func (ap *Appender) awaitWider(ctx context.Context, def *millracev1.Stream, width int) error {
+func (ap *Appender) awaitWider(ctx context.Context, def *streamv1.Stream, width int) error {
 	ctx, cancel := retry.WithinDeadline(ctx, ap.StatementTimeout)
 	defer cancel()
 	return ap.Applied.Await(ctx, func(c *catalogcache.Snapshot) (bool, error) {
@@ -34,7 +35,7 @@ func (ap *Appender) awaitWider(ctx context.Context, def *millracev1.Stream, widt
 }
 
 // checkWidth waits for the catalog if a batch's sender knows of more partitions than this node does.
-func (ap *Appender) checkWidth(ctx context.Context, def *millracev1.Stream, b *millracev1.Batch) error {
+func (ap *Appender) checkWidth(ctx context.Context, def *streamv1.Stream, b *millracev1.Batch) error {
 	known, err := ap.Applied.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
 		width := uint32(c.PartitionsOf(def))
 		return b.Width <= width && b.Partition < width
@@ -47,7 +48,7 @@ func (ap *Appender) checkWidth(ctx context.Context, def *millracev1.Stream, b *m
 }
 
 // possibleWidths returns the widths by which a batch for a table may have been placed, the highest first.
-func (ap *Appender) possibleWidths(def *millracev1.Stream, b *millracev1.Batch) []int {
+func (ap *Appender) possibleWidths(def *streamv1.Stream, b *millracev1.Batch) []int {
 	if b.Width != 0 {
 		return []int{int(b.Width)}
 	}

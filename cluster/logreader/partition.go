@@ -95,6 +95,9 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 		return fault.New(fault.Unavailable, "the new primary of partition %d has not yet contacted the other replicas; retry", p).WithRetryAfter(retry.Soon)
 	}
 	from := max(ids.Offset(req.Offset), end.Start)
+	if req.FailIfRemoved { // the cursor reports it
+		from = ids.Offset(req.Offset)
+	}
 	switch {
 	case req.FromEnd:
 		from = end.End
@@ -123,6 +126,7 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 			var undecodable error
 			cursor := logformat.NewCursor(p, id, from)
 			cursor.To, cursor.MaxBytes, cursor.Isolation = stop, readBytes, logformat.InOffsetOrder
+			cursor.FailIfRemoved = req.FailIfRemoved
 			err = rd.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 				raw, err := buf.Raw(b)
 				if err != nil {
@@ -144,7 +148,11 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 			if waits = cursor.Blocked; cursor.Next == from {
 				break // the log was truncated, or a transaction is open
 			}
-			from = cursor.Next
+			if from = cursor.Next; req.Progress {
+				if err := take(&internalv1.RecordsResponse{BaseOffset: uint64(from)}); err != nil {
+					return err
+				}
+			}
 		}
 		if !req.Follow {
 			return nil

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -56,20 +59,29 @@ type Reader struct {
 }
 
 // Read passes the records that req selects to send, merging the partitions in no particular order.
-func (rd *Reader) Read(ctx context.Context, def *millracev1.Stream, req *millracev1.ReadRequest, send func(*millracev1.ReadResponse) error) error {
+func (rd *Reader) Read(ctx context.Context, def *streamv1.Stream, req *millracev1.ReadRequest, send func(*millracev1.ReadResponse) error) error {
+	return rd.readAs(ctx, def, req, nil, send)
+}
+
+// readAs is Read for a named consumer, unless named is nil.
+func (rd *Reader) readAs(ctx context.Context, def *streamv1.Stream, req *millracev1.ReadRequest, named *namedRead, send func(*millracev1.ReadResponse) error) error {
 	c := rd.Governor.Start(ctx, resource.Spec{Kind: resource.Statement, Role: access.From(ctx).Role})
 	defer c.Close()
-	err := rd.read(c, def, req, send)
+	err := rd.read(c, def, req, named, send)
 	return cmp.Or(c.Stopped(), err) // it may have lost its place to a reader of another role
 }
 
-func (rd *Reader) read(ctx context.Context, def *millracev1.Stream, req *millracev1.ReadRequest, send func(*millracev1.ReadResponse) error) error {
-	// The client may know of added partitions before this node does.
+// awaitPartitions updates the catalog if a client knows of added partitions before this node does.
+func (rd *Reader) awaitPartitions(ctx context.Context, def *streamv1.Stream, partitions []uint32, positions []*millracev1.Position) error {
 	_, err := rd.Applied.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
 		unknown := func(p uint32) bool { return int(p) >= c.PartitionsOf(def) }
-		return !slices.ContainsFunc(req.Partitions, unknown) && !slices.ContainsFunc(req.Positions, func(at *millracev1.Position) bool { return unknown(at.Partition) })
+		return !slices.ContainsFunc(partitions, unknown) && !slices.ContainsFunc(positions, func(at *millracev1.Position) bool { return unknown(at.Partition) })
 	})
-	if err != nil {
+	return err
+}
+
+func (rd *Reader) read(ctx context.Context, def *streamv1.Stream, req *millracev1.ReadRequest, named *namedRead, send func(*millracev1.ReadResponse) error) error {
+	if err := rd.awaitPartitions(ctx, def, req.Partitions, req.Positions); err != nil {
 		return err
 	}
 	requests, err := rd.requests(def, req)
@@ -84,14 +96,19 @@ func (rd *Reader) read(ctx context.Context, def *millracev1.Stream, req *millrac
 	ctx, cancel := rd.Scope.WhileServing(ctx)
 	defer cancel()
 	g, gctx := errgroup.WithContext(ctx)
-	merged := make(chan *millracev1.ReadResponse, mergeQueue)
+	merged := make(chan advance, mergeQueue)
 	read := &partitionRead{reader: rd, def: def, dead: req.Dead, turn: make(chan struct{}, readTurns), out: merged}
 	if !req.Follow {
 		g.SetLimit(readsAtOnce)
 	}
 	ended := make(chan error, 1)
 	go func() {
-		start := func(r logRequest) { g.Go(rd.Scope.Guarded(func() error { return read.run(gctx, r) })) }
+		start := func(r logRequest) {
+			if r.Progress = named != nil; r.Progress {
+				_, r.FailIfRemoved = named.gapless[r.number]
+			}
+			g.Go(rd.Scope.Guarded(func() error { return read.run(gctx, r) }))
+		}
 		for _, r := range requests {
 			start(r)
 		}
@@ -101,7 +118,7 @@ func (rd *Reader) read(ctx context.Context, def *millracev1.Stream, req *millrac
 		ended <- g.Wait()
 		close(merged)
 	}()
-	err = rd.pass(send, merged, req.Limit)
+	err = pass(send, merged, req.Limit, named)
 	cancel()
 	for range merged { // unblock the readers, which then see the canceled context
 	}
@@ -110,15 +127,16 @@ func (rd *Reader) read(ctx context.Context, def *millracev1.Stream, req *millrac
 	}
 	switch {
 	case errors.Is(err, errLimit):
-		return nil
-	case err == nil && rd.Scope.Serving().Err() != nil:
+	case err != nil:
+		return err
+	case rd.Scope.Serving().Err() != nil:
 		return reading.Stopping()
 	}
-	return err
+	return named.sendCheckpoint(send)
 }
 
 // followWidening starts a read of each partition that a stream gains, until ctx ends. All records of such a partition are newer than the request.
-func (rd *Reader) followWidening(ctx context.Context, def *millracev1.Stream, req *millracev1.ReadRequest, width int, start func(logRequest)) error {
+func (rd *Reader) followWidening(ctx context.Context, def *streamv1.Stream, req *millracev1.ReadRequest, width int, start func(logRequest)) error {
 	for {
 		if rd.Applied.AwaitState(ctx, func(c *catalogcache.Snapshot) bool { return c.PartitionsOf(def) > width }) != nil {
 			return nil // the reads of the partitions report why ctx has ended
@@ -135,23 +153,38 @@ func (rd *Reader) followWidening(ctx context.Context, def *millracev1.Stream, re
 
 var errLimit = errors.New("limit reached")
 
-// pass sends the responses of the partitions' readers, up to limit records; 0 means no limit.
-func (rd *Reader) pass(send func(*millracev1.ReadResponse) error, merged <-chan *millracev1.ReadResponse, limit uint64) error {
-	sent := uint64(0)
-	for resp := range merged {
-		if limit > 0 && sent+uint64(len(resp.Records)) >= limit {
-			resp.Records = resp.Records[:limit-sent]
-			if err := send(resp); err != nil {
-				return err
+// advance is the next step of a partition's reader.
+type advance struct {
+	resp      *millracev1.ReadResponse // nil: it has only reached an offset
+	partition uint32
+	next      uint64
+}
+
+// pass sends the responses of the partitions' readers, up to limit records; 0 means no limit. named may be nil.
+func pass(send func(*millracev1.ReadResponse) error, merged <-chan advance, limit uint64, named *namedRead) (err error) {
+	var checkpoints <-chan time.Time
+	if named != nil {
+		checkpoints = time.Tick(checkpointEvery)
+	}
+	for left := cmp.Or(limit, math.MaxUint64); err == nil; {
+		select {
+		case <-checkpoints:
+			err = named.sendCheckpoint(send)
+		case step, ok := <-merged:
+			if !ok {
+				return nil
 			}
-			return errLimit
-		}
-		sent += uint64(len(resp.Records))
-		if err := send(resp); err != nil {
-			return err
+			if resp := step.resp; resp != nil {
+				resp.Records = resp.Records[:min(left, uint64(len(resp.Records)))]
+				left, step.next = left-uint64(len(resp.Records)), resp.Records[len(resp.Records)-1].Offset+1
+				if err = send(resp); err == nil && left == 0 {
+					err = errLimit
+				}
+			}
+			named.advance(step.partition, step.next)
 		}
 	}
-	return nil
+	return err
 }
 
 // logRequest is the read of one of a stream's partitions.
@@ -161,7 +194,7 @@ type logRequest struct {
 }
 
 // requests splits a read into one per partition.
-func (rd *Reader) requests(def *millracev1.Stream, req *millracev1.ReadRequest) ([]logRequest, error) {
+func (rd *Reader) requests(def *streamv1.Stream, req *millracev1.ReadRequest) ([]logRequest, error) {
 	c := rd.Applied.Snapshot()
 	total := uint32(c.PartitionsOf(def))
 	parts := slices.Clone(req.Partitions)
@@ -193,10 +226,10 @@ func (rd *Reader) requests(def *millracev1.Stream, req *millracev1.ReadRequest) 
 // partitionRead is the state that the readers of a stream's partitions share.
 type partitionRead struct {
 	reader *Reader
-	def    *millracev1.Stream
+	def    *streamv1.Stream
 	dead   bool
 	turn   chan struct{} // a semaphore for holding local records in memory
-	out    chan<- *millracev1.ReadResponse
+	out    chan<- advance
 }
 
 // run sends one partition's records to out. If the partition moves, it resumes at the new primary.
@@ -219,14 +252,14 @@ func (r *partitionRead) run(ctx context.Context, req logRequest) error {
 			// After this, a reconnect resumes at the next offset, however the read began.
 			started, req.FromEnd, req.FromTimeUs, req.Offset = true, false, 0, b.StartOffset
 		}
-		return split.records(b, req.Offset, func(resp *millracev1.ReadResponse) error {
-			select {
-			case r.out <- resp:
-				return nil
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+		err := split.records(b, req.Offset, func(resp *millracev1.ReadResponse) error {
+			return r.put(ctx, advance{resp: resp, partition: req.number})
 		}, func(next uint64) { req.Offset = next })
+		if err == nil && req.Progress && (b.Count == 0 || r.dead) { // the records show the progress of other batches
+			req.Offset = max(req.Offset, b.BaseOffset)
+			err = r.put(ctx, advance{partition: req.number, next: req.Offset})
+		}
+		return err
 	}
 	for {
 		err := r.reader.records(ctx, req.RecordsRequest, r.turn, take)
@@ -236,6 +269,15 @@ func (r *partitionRead) run(ctx context.Context, req logRequest) error {
 		if err := retry.Pause(ctx, retry.Soon); err != nil {
 			return err
 		}
+	}
+}
+
+func (r *partitionRead) put(ctx context.Context, step advance) error {
+	select {
+	case r.out <- step:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 
@@ -256,7 +298,7 @@ func (r *partitionRead) checkOffset(ctx context.Context, req logRequest) error {
 }
 
 // Record returns the record at an offset of a stream's partition.
-func (rd *Reader) Record(ctx context.Context, def *millracev1.Stream, partition uint32, offset uint64) (*millracev1.ReadRecord, error) {
+func (rd *Reader) Record(ctx context.Context, def *streamv1.Stream, partition uint32, offset uint64) (*millracev1.ReadRecord, error) {
 	at, log, ok := rd.Applied.Snapshot().Place(def, int(partition))
 	if !ok {
 		return nil, fault.New(fault.NotFound, "%q has no partition %d", def.Name, partition)

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
@@ -30,7 +31,7 @@ type splitter struct {
 	buf   []byte            // for decompressing Kafka batches
 }
 
-func newSplitter(def *millracev1.Stream, part uint32, p ids.PartitionID, dead bool) (*splitter, error) {
+func newSplitter(def *streamv1.Stream, part uint32, p ids.PartitionID, dead bool) (*splitter, error) {
 	s := &splitter{part: part, p: p}
 	var err error
 	if def.Source != nil {
@@ -79,7 +80,7 @@ func (s *splitter) records(b *internalv1.RecordsResponse, from uint64, emit func
 		if offset < from || s.dead != nil && !isDead {
 			continue
 		}
-		r := &millracev1.ReadRecord{Offset: offset, Value: slices.Clone(it.Value()), Error: why}
+		r := &millracev1.ReadRecord{Offset: offset, Value: slices.Clone(it.Value()), Headers: headersOf(it.Headers()), Error: why}
 		if key, hasKey := it.Key(); hasKey {
 			r.Key = append([]byte{}, key...)
 		}
@@ -109,9 +110,7 @@ func (s *splitter) kafka(b *internalv1.RecordsResponse, from uint64, out *respon
 		if it.Timestamp >= 0 && it.Timestamp <= math.MaxInt64/1000 {
 			r.TimestampUs = proto.Int64(it.Timestamp * 1000)
 		}
-		for name, value := range it.Headers.All() {
-			r.Headers = append(r.Headers, &millracev1.Header{Name: reading.Printable(name), Value: bytes.Clone(value)})
-		}
+		r.Headers = headersOf(it.Headers)
 		if err := out.add(r); err != nil {
 			return err
 		}
@@ -120,6 +119,13 @@ func (s *splitter) kafka(b *internalv1.RecordsResponse, from uint64, out *respon
 		return fault.Wrap(fault.Corrupted, err, "partition %d, offset %d", s.part, b.BaseOffset)
 	}
 	return out.flush(b.BaseOffset + uint64(b.Count))
+}
+
+func headersOf(headers recordbatch.Headers) (out []*millracev1.Header) {
+	for name, value := range headers.All() {
+		out = append(out, &millracev1.Header{Name: reading.Printable(name), Value: bytes.Clone(value)})
+	}
+	return out
 }
 
 // generated is records for a batch of a generated stream, which has no dead letters.

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -43,7 +43,7 @@ func (o origin) zoneShift(micros int64) Range {
 }
 
 // originOfColumn returns the origin of a column that a scan names.
-func originOfColumn(def *millracev1.Stream, name string) origin {
+func originOfColumn(def *streamv1.Stream, name string) origin {
 	o := origin{isKey: !isTable(def) && (name == def.Key || name == plan.ColKey)}
 	hidden := map[string]Column{
 		plan.ColOffset: Offset, plan.ColTick: Tick, plan.ColTime: Time, plan.ColTimestamp: Timestamp, plan.ColPartition: Partition,
@@ -56,7 +56,7 @@ func originOfColumn(def *millracev1.Stream, name string) origin {
 
 // follow traces columns through the operators directly above a stage's scan that treat each row by itself. It calls visit with
 // each such operator, and with the first other one, and passes the origins of the operator's input columns.
-func follow(stage *plan.Stage, def *millracev1.Stream, visit func(op *plan.Op, in []origin)) {
+func follow(stage *plan.Stage, def *streamv1.Stream, visit func(op *plan.Op, in []origin)) {
 	if stage.Ops[0].Scan == nil || stage.Ops[0].Scan.Kind != plan.ScanStream || shadowsHidden(def) {
 		return
 	}
@@ -134,7 +134,7 @@ func originOf(e *plan.Expr, cols []origin, locale *record.Locale) origin {
 }
 
 // BoundsOf returns the bounds that a stage's filters imply for the rows of its scan of def. now is the statement's tick.
-func BoundsOf(stage *plan.Stage, def *millracev1.Stream, now ids.Tick) Bounds {
+func BoundsOf(stage *plan.Stage, def *streamv1.Stream, now ids.Tick) Bounds {
 	b := Unbounded()
 	follow(stage, def, func(op *plan.Op, in []origin) {
 		if op.Kind == plan.OpFilter {

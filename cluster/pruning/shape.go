@@ -10,27 +10,28 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Shape is the part of a stream's definition on which its summaries depend. It is not safe for concurrent use.
 type Shape struct {
-	def        *millracev1.Stream
+	def        *streamv1.Stream
 	width      uint32
 	signatures map[uint32]uint64 // by the number of schemas
 }
 
 // ShapeOf returns the shape of a stream with the given number of partitions, or nil if it cannot have summaries.
-func ShapeOf(def *millracev1.Stream, partitions int) *Shape {
+func ShapeOf(def *streamv1.Stream, partitions int) *Shape {
 	if isTable(def) || shadowsHidden(def) || partitions <= 0 {
 		return nil
 	}
 	return &Shape{def: def, width: uint32(partitions), signatures: map[uint32]uint64{}}
 }
 
-func isTable(def *millracev1.Stream) bool { return len(def.PrimaryKey) > 0 }
+func isTable(def *streamv1.Stream) bool { return len(def.PrimaryKey) > 0 }
 
 // shadowsHidden reports whether a declared column has, or had, the name of a hidden one, and so is decoded in its place.
-func shadowsHidden(def *millracev1.Stream) bool {
+func shadowsHidden(def *streamv1.Stream) bool {
 	hidden := []string{plan.ColOffset, plan.ColTick, plan.ColTime, plan.ColTimestamp, plan.ColPartition, plan.ColKey, plan.ColWatermark}
 	shadows := func(c *millracev1.Column) bool { return slices.Contains(hidden, c.Name) }
 	return slices.ContainsFunc(def.Columns, shadows) ||

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -27,7 +27,7 @@ type TopN struct {
 }
 
 // TopNOf returns the TopN for a stage that scans def, or nil if the stage does not end with such a sort.
-func TopNOf(stage *plan.Stage, def *millracev1.Stream) (t *TopN) {
+func TopNOf(stage *plan.Stage, def *streamv1.Stream) (t *TopN) {
 	last, repeatable := len(stage.Ops)-1, true
 	follow(stage, def, func(op *plan.Op, in []origin) {
 		switch {

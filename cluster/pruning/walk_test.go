@@ -9,12 +9,13 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
 
-func testStream() *millracev1.Stream {
-	return &millracev1.Stream{Id: 1, Format: formats.JSON, WatermarkColumn: "at", Columns: []*millracev1.Column{{Name: "at", Type: "timestamptz"}}}
+func testStream() *streamv1.Stream {
+	return &streamv1.Stream{Id: 1, Format: formats.JSON, WatermarkColumn: "at", Columns: []*millracev1.Column{{Name: "at", Type: "timestamptz"}}}
 }
 
 // modelLog is a log whose batches have one row each, with an event time.
@@ -145,7 +146,7 @@ func TestLookupsAreLogarithmic(t *testing.T) {
 }
 
 func TestSummariesSurviveOnlyHarmlessChanges(t *testing.T) {
-	altered := func(def *millracev1.Stream, edit func(*millracev1.Schema)) *millracev1.Stream {
+	altered := func(def *streamv1.Stream, edit func(*millracev1.Schema)) *streamv1.Stream {
 		def, err := formats.NewSchema(def, func(s *millracev1.Schema) error { edit(s); return nil })
 		if err != nil {
 			t.Fatal(err)
@@ -159,7 +160,7 @@ func TestSummariesSurviveOnlyHarmlessChanges(t *testing.T) {
 	retained.RetentionUs, reformatted.Format, reader.Log = 1, formats.CSV, 2
 	for _, c := range []struct {
 		name          string
-		before, after *millracev1.Stream
+		before, after *streamv1.Stream
 		valid         bool
 	}{
 		{"a retention", testStream(), retained, true},

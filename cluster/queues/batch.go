@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition/logformat"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -32,7 +32,7 @@ type cursor struct {
 }
 
 // openBatch copies a batch of partition index of a stream, which is stored in the cluster's partition p.
-func openBatch(stream *millracev1.Stream, p ids.PartitionID, index uint32, stored *logformat.Batch) (*batch, error) {
+func openBatch(stream *streamv1.Stream, p ids.PartitionID, index uint32, stored *logformat.Batch) (*batch, error) {
 	raw, err := stored.Raw(nil)
 	if err != nil {
 		return nil, err
@@ -84,6 +84,7 @@ func (b *batch) advance(c *cursor, rec *Record) bool {
 		rec.Record, rec.Offset = c.kafka.Record, b.base+ids.Offset(c.kafka.OffsetDelta)
 	case !rec.Kafka && c.native.Next():
 		rec.Offset, rec.Value, rec.Timestamp = c.next+c.native.Erased()-erased, c.native.Value(), rec.Arrival/1000
+		rec.Headers = c.native.Headers()
 		if key, ok := c.native.Key(); ok {
 			rec.Key = key
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // noOffset is above all offsets.
@@ -104,7 +104,7 @@ func (s *Service) layout() *layout {
 	return l
 }
 
-func (l *layout) addShards(q *queue, stream *millracev1.Stream, redriven bool) {
+func (l *layout) addShards(q *queue, stream *streamv1.Stream, redriven bool) {
 	for i := range l.catalog.PartitionsOf(stream) {
 		p, log, _ := l.catalog.Place(stream, i)
 		id, at, node := ShardID{q.def.Id, uint32(i), redriven}, place{p, log}, primaryOf(l.catalog, p)

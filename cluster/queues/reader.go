@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 )
@@ -35,7 +35,7 @@ type reader struct {
 	cached     *batch // the last one that was read
 	cachedUsed bool
 
-	stream    *millracev1.Stream // for which the following fields were made
+	stream    *streamv1.Stream // for which the following fields were made
 	times     *Decoder
 	keyOf     func(value []byte) ([]byte, bool)
 	keySchema uint32

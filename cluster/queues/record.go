@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/define"
@@ -155,7 +156,7 @@ type Decoder struct {
 }
 
 // NewDecoder returns a decoder of some columns of a stream.
-func NewDecoder(stream *millracev1.Stream, columns []string) (*Decoder, error) {
+func NewDecoder(stream *streamv1.Stream, columns []string) (*Decoder, error) {
 	d, err := dataflow.NewDecoder(stream, columns)
 	if err != nil {
 		return nil, err
@@ -176,7 +177,11 @@ func (d *Decoder) Add(r *Record) (invalid string, err error) {
 		}
 	} else {
 		d.native.Reset()
-		d.native.Add(r.Key, r.Key != nil, r.Value)
+		var headers []byte
+		for name, value := range r.Headers.All() {
+			headers = formats.AppendHeader(headers, name, value)
+		}
+		d.native.AddWithHeaders(r.Key, r.Key != nil, r.Value, headers)
 		raw = d.native.Payload()
 	}
 	rows, why := d.Rows.N, "it has no value"

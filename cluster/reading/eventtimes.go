@@ -12,12 +12,12 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
 // EventTimes returns the highest event time that each partition of a stream had at a tick. Partitions without one are omitted.
-func (gw *Gateway) EventTimes(ctx context.Context, stream *millracev1.Stream, tick ids.Tick) (map[uint32]int64, error) {
+func (gw *Gateway) EventTimes(ctx context.Context, stream *streamv1.Stream, tick ids.Tick) (map[uint32]int64, error) {
 	snap, err := gw.tryReadable(ctx, []Input{{Object: stream.Id, Name: stream.Name}}, tick)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (pr *Partitions) EventTimes(ctx context.Context, req *internalv1.EventTimes
 }
 
 // highestEventTime reads one log up to a tick. It decodes only the blocks that have no summary.
-func (pr *Partitions) highestEventTime(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool, err error) {
+func (pr *Partitions) highestEventTime(ctx context.Context, def *streamv1.Stream, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool, err error) {
 	w, err := pr.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream, Object: def.Id, Name: def.Name}, p, func(*record.Delta) error { return nil })
 	if err != nil {
 		return 0, false, err

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -31,7 +31,7 @@ const ReasonArchived = "ONLY_IN_ARCHIVE"
 type logWalk struct {
 	local *Partitions
 	host  Logs
-	def   *millracev1.Stream
+	def   *streamv1.Stream
 	scan  *plan.Scan
 	p     ids.PartitionID
 	emit  func(*record.Delta) error // receives the scan's columns, and must not keep them
@@ -57,7 +57,7 @@ type logWalk struct {
 	stored    int        // summaries
 }
 
-func (pr *Partitions) newLogWalk(ctx context.Context, def *millracev1.Stream, scan *plan.Scan, p ids.PartitionID, emit func(*record.Delta) error) (*logWalk, error) {
+func (pr *Partitions) newLogWalk(ctx context.Context, def *streamv1.Stream, scan *plan.Scan, p ids.PartitionID, emit func(*record.Delta) error) (*logWalk, error) {
 	w := &logWalk{local: pr, host: pr.host, def: def, scan: scan, p: p, emit: emit, counts: &internalv1.ScanCounts{}}
 	var err error
 	w.plain, err = w.newReader(ctx, scan)

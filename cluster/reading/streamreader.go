@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -22,14 +22,14 @@ type streamReader struct {
 	log  logrows.Reader
 	dead bool
 	name []string // of the columns of dead letters
-	def  *millracev1.Stream
+	def  *streamv1.Stream
 	rows *record.Delta // read so far
 	skip *record.Delta // decoded rows, where only the dead ones are wanted
 
 	undecodable uint64 // counts the records that were left out of rows
 }
 
-func newStreamReader(def *millracev1.Stream, scan *plan.Scan, p ids.PartitionID) (*streamReader, error) {
+func newStreamReader(def *streamv1.Stream, scan *plan.Scan, p ids.PartitionID) (*streamReader, error) {
 	r := &streamReader{dead: scan.Kind == plan.ScanDead, name: scan.Columns, def: def}
 	columns := scan.Columns
 	if r.dead {

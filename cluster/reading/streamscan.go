@@ -18,7 +18,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -109,7 +109,7 @@ func (s *streamScan) reportDecoded() {
 	}
 }
 
-func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
+func (s *streamScan) run(ctx context.Context, def *streamv1.Stream) error {
 	loc, err := s.locate()
 	if err != nil {
 		return err

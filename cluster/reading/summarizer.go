@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -22,7 +22,7 @@ func (pr *Partitions) Summarize(ctx context.Context, p ids.PartitionID, stream i
 }
 
 // SummarizeRange builds the missing summaries of a stream's local batches in a range of offsets. A failure only makes queries read more.
-func (pr *Partitions) SummarizeRange(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, from, to ids.Offset) {
+func (pr *Partitions) SummarizeRange(ctx context.Context, def *streamv1.Stream, p ids.PartitionID, from, to ids.Offset) {
 	err := pr.guarded(func() error {
 		w, err := pr.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream}, p, func(*record.Delta) error { return nil })
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/views"
@@ -79,7 +79,7 @@ func (r *TableReader) RowSnapshot(ctx context.Context, table *sql.Object, least 
 
 // FindKey looks up primary keys in a table, and returns the tick of the read and one record key that exists, or nil. keys has the columns of the
 // primary key. With current, the tick includes every write that was acknowledged before the call.
-func (r *TableReader) FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (tick ids.Tick, found []byte, err error) {
+func (r *TableReader) FindKey(ctx context.Context, log *streamv1.Stream, keys *record.Delta, current bool) (tick ids.Tick, found []byte, err error) {
 	var least ids.Tick
 	if current {
 		if least, err = CurrentTick(ctx, r.Leader); err != nil {
@@ -93,7 +93,7 @@ func (r *TableReader) FindKey(ctx context.Context, log *millracev1.Stream, keys 
 	return tick, found, err
 }
 
-func (r *TableReader) findKeyOnce(ctx context.Context, log *millracev1.Stream, keys *record.Delta, least ids.Tick) (ids.Tick, []byte, error) {
+func (r *TableReader) findKeyOnce(ctx context.Context, log *streamv1.Stream, keys *record.Delta, least ids.Tick) (ids.Tick, []byte, error) {
 	table, err := r.Gateway.catalog().CurrentTable(log.Id)
 	if err != nil {
 		return 0, nil, err

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/replica"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -18,7 +18,7 @@ import (
 type Guard struct {
 	// FindKey looks primary keys up at a closed tick, and returns that tick and one key that exists, or nil. With current, the tick includes every write
 	// that was acknowledged before the call.
-	FindKey func(ctx context.Context, table *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
+	FindKey func(ctx context.Context, table *streamv1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
 	Timeout time.Duration // bounds Append
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -16,7 +17,7 @@ import (
 
 // Writer is a client that appends to one table.
 type Writer struct {
-	table      *millracev1.Stream
+	table      *streamv1.Stream
 	partitions int
 	noUpdate   error // the refusal of an overwrite; nil: the client has UPDATE
 	noDelete   error // the refusal of a tombstone; nil: the client has DELETE
@@ -25,7 +26,7 @@ type Writer struct {
 // For returns the Writer that must inspect a client's batches, or nil if they need no inspection. Batches of fully privileged clients are inspected
 // only for their keys, and only if the table has insert-only roles: a batch without keys conflicts with every conditional append, so a steady writer
 // would starve those roles. The definition of an Avro table must already include the records' schemas.
-func For(p *access.Policy, who access.Identity, table *millracev1.Stream, partitions int) *Writer {
+func For(p *access.Policy, who access.Identity, table *streamv1.Stream, partitions int) *Writer {
 	if len(table.PrimaryKey) == 0 {
 		return nil
 	}
@@ -38,7 +39,7 @@ func For(p *access.Policy, who access.Identity, table *millracev1.Stream, partit
 }
 
 // Unique returns a Writer whose records fail with Exists instead of overwriting a row.
-func Unique(table *millracev1.Stream, partitions int) *Writer {
+func Unique(table *streamv1.Stream, partitions int) *Writer {
 	return &Writer{table: table, partitions: partitions, noUpdate: fault.New(fault.Exists, "duplicate key")}
 }
 

@@ -5,7 +5,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/logrows"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -13,7 +13,7 @@ import (
 const maxFollowerCursors = 8
 
 // laneOver returns the lane of a stream whose column files have the rows of a log.
-func laneOver(c *catalogcache.Snapshot, def *millracev1.Stream, log ids.StreamID) ids.StreamID {
+func laneOver(c *catalogcache.Snapshot, def *streamv1.Stream, log ids.StreamID) ids.StreamID {
 	for _, id := range append([]uint64{def.Id}, def.GetTopic().GetLanes()...) {
 		if lane := c.Streams[ids.StreamID(id)]; lane != nil && catalogcache.RecordsOf(lane.Stream) == log {
 			return ids.StreamID(id)

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"reflect"
 
+	"github.com/millrace/millrace/cluster/commits"
+	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -36,6 +38,32 @@ func (t Table[R]) Current() Table[R] {
 
 // Scan reads the rows that satisfy all conditions at one tick, and passes them to each. Only a small result is in the order of the key.
 func (t Table[R]) Scan(ctx context.Context, each func(R), where ...Condition) error {
+	_, err := t.scan(ctx, each, where)
+	return err
+}
+
+// Row returns the current row whose key the conditions fix, or the zero value, and a tick for AddTo.
+func (t Table[R]) Row(ctx context.Context, where ...Condition) (row R, tick ids.Tick, err error) {
+	if tick, err = t.Current().scan(ctx, func(found R) { row = found }, where); err == nil && tick > 0 {
+		_, err = t.store.Applied.Covering(ctx, tick) // the row must be placed by a catalog that is as new as the read
+	}
+	return row, tick, err
+}
+
+// AddTo adds a row to the commit of a set, which then conflicts if the row has changed since a tick.
+func (t Table[R]) AddTo(ctx context.Context, set *commits.Set, since ids.Tick, row R) error {
+	table, err := t.store.require(ctx, t.name)
+	if err != nil {
+		return err
+	}
+	w, err := writesOf(t.store, t.fields, table, []R{row}, true)
+	if err != nil {
+		return err
+	}
+	return set.AddRow(table.Stream, since, w.keys[0], w.values[0])
+}
+
+func (t Table[R]) scan(ctx context.Context, each func(R), where []Condition) (ids.Tick, error) {
 	return t.store.scan(ctx, t.name, t.current, t.fields.columns(), where, func(schema record.Schema, d *record.Delta) error {
 		for i := range d.N {
 			var row R

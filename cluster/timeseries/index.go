@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/logrows"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/record/series"
 )
@@ -54,13 +54,13 @@ type logIndex struct {
 
 // batchReader adds a log's batches to heads.
 type batchReader struct {
-	def    *millracev1.Stream
+	def    *streamv1.Stream
 	loader *series.Loader
 	buf    logrows.Buffer
 	start  ids.Offset // the records below it are omitted
 }
 
-func newBatchReader(def *millracev1.Stream) (*batchReader, error) {
+func newBatchReader(def *streamv1.Stream) (*batchReader, error) {
 	decoder, err := dataflow.NewDecoder(def, sample.Columns())
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func (s *Service) fill(ctx context.Context, id logID, r *batchReader, h *series.
 }
 
 // advance extends the head towards an offset while wanted is true for it, and memory allows. It reports whether the head has arrived.
-func (x *logIndex) advance(ctx context.Context, def *millracev1.Stream, end ids.Offset, wanted func(*series.Head) bool) (arrived bool, err error) {
+func (x *logIndex) advance(ctx context.Context, def *streamv1.Stream, end ids.Offset, wanted func(*series.Head) bool) (arrived bool, err error) {
 	x.lock.RLock()
 	arrived = x.floor >= end || x.head != nil && x.head.End >= end
 	x.lock.RUnlock()
@@ -116,7 +116,7 @@ func (x *logIndex) advance(ctx context.Context, def *millracev1.Stream, end ids.
 }
 
 // step is the part of advance for which the lock is held.
-func (x *logIndex) step(ctx context.Context, def *millracev1.Stream, end ids.Offset, wanted func(*series.Head) bool) (arrived, moved bool, err error) {
+func (x *logIndex) step(ctx context.Context, def *streamv1.Stream, end ids.Offset, wanted func(*series.Head) bool) (arrived, moved bool, err error) {
 	x.lock.Lock()
 	defer x.lock.Unlock()
 	if err := x.prepare(def, end); err != nil || x.head == nil || x.head.End >= end {
@@ -141,7 +141,7 @@ func (x *logIndex) step(ctx context.Context, def *millracev1.Stream, end ids.Off
 }
 
 // prepare makes a head and its reader, unless the files reach up to an offset.
-func (x *logIndex) prepare(def *millracev1.Stream, end ids.Offset) error {
+func (x *logIndex) prepare(def *streamv1.Stream, end ids.Offset) error {
 	log, err := x.Logs.End(x.p, x.stream)
 	if err != nil || x.closed {
 		return err

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/tiering"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/series"
 )
 
@@ -22,7 +22,7 @@ const archiveGap = 512 << 10
 type walk struct {
 	*Service
 	logID
-	def   *millracev1.Stream
+	def   *streamv1.Stream
 	query series.Query
 	visit func(series.Source, series.Query) error // it must not block: the head is locked meanwhile
 	after func() error                            // follows each visit, and may block

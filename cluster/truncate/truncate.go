@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // truncatePause is how long TRUNCATE waits before it asks again for records that a view still needs.
@@ -81,7 +81,7 @@ func (t *Truncator) Stream(ctx context.Context, stream uint64, ends []uint64) er
 	return nil
 }
 
-func (t *Truncator) definition(stream uint64) (*millracev1.Stream, error) {
+func (t *Truncator) definition(stream uint64) (*streamv1.Stream, error) {
 	def := t.Applied.Snapshot().Streams[ids.StreamID(stream)].GetStream()
 	if def == nil {
 		return nil, fault.SQL(fault.NotFound, "42P01", "the stream was dropped")
@@ -90,7 +90,7 @@ func (t *Truncator) definition(stream uint64) (*millracev1.Stream, error) {
 }
 
 // onEachPrimary calls request for the first count partitions of a stream, grouped by their primaries. It follows partitions that move meanwhile.
-func (t *Truncator) onEachPrimary(ctx context.Context, def *millracev1.Stream, count int, request func(context.Context, ids.NodeID, []uint32) error) error {
+func (t *Truncator) onEachPrimary(ctx context.Context, def *streamv1.Stream, count int, request func(context.Context, ids.NodeID, []uint32) error) error {
 	ctx, cancel := retry.WithinDeadline(ctx, t.StatementTimeout)
 	defer cancel()
 	done := make([]bool, count)

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -39,6 +40,7 @@ type sender struct {
 
 	in     reader
 	stream *client.StreamInfo // nil: has to be asked for
+	def    *streamv1.Stream   // of stream
 	key    func([]byte) ([]byte, bool)
 	denied time.Time // when the stream got no columns from here: it is another role's
 	native bool      // the stream has a column for every field of every record
@@ -141,6 +143,7 @@ func (s *sender) deliver(ctx context.Context, c *client.Client, e *entry, lines 
 	for i, b := range batches {
 		l := lines[b.Partition]
 		b.ProducerId, b.Sequence, b.Width = l.Producer, l.Next, uint32(by.Width)
+		b.MayDiffer = !s.native // see fit
 		g.Go(func() error {
 			_, results[i] = c.AppendBatch(ctx, s.q.stream, b)
 			return nil
@@ -155,8 +158,9 @@ func (s *sender) deliver(ctx context.Context, c *client.Client, e *entry, lines 
 			continue
 		case err == nil:
 			lines[b.Partition] = line{b.ProducerId, b.Sequence + 1}
-		case client.Reason(err) == "UNKNOWN_PRODUCER" || client.Reason(err) == "OUT_OF_SEQUENCE":
-			// The partition has forgotten the producer, or the stream is another one of the name. Only this partition's line begins anew; what the others have stays.
+		case client.Reason(err) == "UNKNOWN_PRODUCER" || client.Reason(err) == "OUT_OF_SEQUENCE" || client.Reason(err) == "SEQUENCE_REUSED":
+			// The partition has forgotten the producer, the stream is another one of the name, or a copy of this agent has the same producer.
+			// Only this partition's line begins anew; what the others have stays.
 			return false, s.beginAnew(e.number, b, err)
 		case refused(err):
 			s.log.Error("records are dropped because the cluster rejected them", "records", b.Count, "error", err)
@@ -218,15 +222,16 @@ func (s *sender) describe(ctx context.Context, c *client.Client, e *entry) error
 		return err
 	}
 	s.key = nil
-	if formats.HasKey(info.Stream) {
-		if s.key, err = formats.NewKeyExtractor(info.Stream); err != nil {
+	def := streamv1.FromPublic(info.Stream)
+	if formats.HasKey(def) {
+		if s.key, err = formats.NewKeyExtractor(def); err != nil {
 			return err
 		}
 	} else if !s.mixed && s.create == autoschema.CreateMetrics(s.q.stream) {
 		s.key = seriesPlacement
 	}
-	s.stream = &info
-	s.native = !s.mixed && s.create != "" && s.create == autoschema.CreateLike(info.Stream)
+	s.stream, s.def = &info, def
+	s.native = !s.mixed && s.create != "" && s.create == autoschema.CreateLike(def)
 	return nil
 }
 
@@ -275,7 +280,7 @@ func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
 	if err != nil {
 		return err
 	}
-	fitted, widen := autoschema.Fit(s.stream.Stream, records)
+	fitted, widen := autoschema.Fit(s.def, records)
 	if widen != "" && time.Since(s.denied) > deniedFor {
 		if err = execute(ctx, c, widen); autoschema.CannotWiden(err) {
 			s.denied, err = time.Now(), nil
@@ -287,12 +292,12 @@ func (s *sender) fit(ctx context.Context, c *client.Client, e *entry) error {
 		if err := s.describe(ctx, c, e); err != nil {
 			return err
 		}
-		fitted, _ = autoschema.Fit(s.stream.Stream, records)
+		fitted, _ = autoschema.Fit(s.def, records)
 	}
 	if len(records) == 0 {
 		return nil
 	}
-	if field := autoschema.Undeclared(s.stream.Stream, records[0]); field != "" && !s.warned {
+	if field := autoschema.Undeclared(s.def, records[0]); field != "" && !s.warned {
 		s.log.Warn("a field has no column, so queries do not show it; add that column or a column extra JSONB", "field", field)
 		s.warned = true
 	}
@@ -379,7 +384,7 @@ func (s *sender) batches(e *entry, by placement) ([]*millracev1.Batch, error) {
 		}
 		out = append(out, &millracev1.Batch{
 			Partition: uint32(i), Count: uint32(p.Count()), Compression: millracev1.Compression_COMPRESSION_ZSTD, UncompressedBytes: uint32(len(p.Payload())),
-			Crc32C: formats.Checksum(packed), Payload: packed, PlacedBy: s.stream.Stream.Schema + 1,
+			Crc32C: formats.Checksum(packed), Payload: packed, PlacedBy: s.def.Schema + 1,
 		})
 	}
 	return out, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/sample"
@@ -63,7 +64,7 @@ func (w *writer) describe(ctx context.Context) (err error) {
 	if w.stream, err = w.client.Stream(ctx, w.name); err != nil {
 		return err
 	}
-	switch def := w.stream.Stream; {
+	switch def := streamv1.FromPublic(w.stream.Stream); {
 	case !sample.IsStream(def):
 		return fmt.Errorf("%q is not a metrics stream; use --stream with a new name, and the import creates one", w.name)
 	case def.RetentionBytes > 0:

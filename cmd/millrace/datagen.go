@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/datagen"
 )
 
@@ -53,7 +53,7 @@ type generated struct {
 	done   *atomic.Int64 // counts the events, for the progress bar
 }
 
-func (o *generateOptions) source(def *millracev1.Stream, done *atomic.Int64) (*generated, error) {
+func (o *generateOptions) source(def *streamv1.Stream, done *atomic.Int64) (*generated, error) {
 	if def.Format != "json" {
 		return nil, usagef("--datagen generates JSON records, but stream %q has format %s", def.Name, def.Format)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -31,7 +32,7 @@ type fakeNode struct {
 	addr string
 
 	mu          sync.Mutex
-	streams     map[string]*millracev1.Stream
+	streams     map[string]*streamv1.Stream
 	maxRecord   uint32
 	values      []string // as appended
 	tick        uint64
@@ -55,12 +56,12 @@ func startFake(t *testing.T) *fakeNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &fakeNode{addr: lis.Addr().String(), tick: 100, maxRecord: 1 << 20, streams: map[string]*millracev1.Stream{},
+	n := &fakeNode{addr: lis.Addr().String(), tick: 100, maxRecord: 1 << 20, streams: map[string]*streamv1.Stream{},
 		answers: map[string]func(func(*millracev1.ExecuteResponse) error) error{}}
 	columns := []*millracev1.Column{{Name: "id", Type: "bigint"}, {Name: "name", Type: "text"}, {Name: "price", Type: "numeric"},
 		{Name: "ok", Type: "boolean"}, {Name: "at", Type: "timestamptz"}, {Name: "doc", Type: "jsonb"}}
-	n.streams["bids"] = &millracev1.Stream{Id: 1, Name: "bids", Format: "json", Columns: columns}
-	n.streams["table"] = &millracev1.Stream{Id: 2, Name: "table", Format: "csv", Columns: columns[:3]}
+	n.streams["bids"] = &streamv1.Stream{Id: 1, Name: "bids", Format: "json", Columns: columns}
+	n.streams["table"] = &streamv1.Stream{Id: 2, Name: "table", Format: "csv", Columns: columns[:3]}
 	s := grpc.NewServer()
 	millracev1.RegisterIngestServer(s, n)
 	millracev1.RegisterLogServer(s, n)
@@ -145,7 +146,7 @@ func (n *fakeNode) DescribeStream(_ context.Context, req *millracev1.DescribeStr
 	if s == nil {
 		return nil, fault.New(fault.NotFound, "unknown stream %q; did you mean \"bids\"?", req.Stream)
 	}
-	return &millracev1.DescribeStreamResponse{Stream: s, MaxRecordBytes: n.maxRecord,
+	return &millracev1.DescribeStreamResponse{Stream: s.Public(), MaxRecordBytes: n.maxRecord,
 		Routes: []*millracev1.Route{{Partition: 0, Primary: n.addr}}}, nil
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/fileload"
@@ -106,7 +106,7 @@ func (a *app) read(ctx context.Context, cl *client.Client, stream string, option
 	if err != nil {
 		return err
 	}
-	if err := p.prepare(info.Stream); err != nil {
+	if err := p.prepare(streamv1.FromPublic(info.Stream)); err != nil {
 		return err
 	}
 	out := newSteadyWriter(a.stdout)
@@ -137,7 +137,7 @@ type recordPrinter struct {
 	buf    bytes.Buffer
 }
 
-func (p *recordPrinter) prepare(def *millracev1.Stream) (err error) {
+func (p *recordPrinter) prepare(def *streamv1.Stream) (err error) {
 	p.format = def.Format
 	if formats.HasKey(def) {
 		if p.key, err = formats.NewKeyExtractor(def); err != nil {
@@ -145,7 +145,7 @@ func (p *recordPrinter) prepare(def *millracev1.Stream) (err error) {
 		}
 	}
 	if def.Format == formats.Protobuf || def.Format == formats.Avro {
-		twin := proto.Clone(def).(*millracev1.Stream)
+		twin := proto.Clone(def).(*streamv1.Stream)
 		twin.Format, twin.DescriptorSet, twin.Message = "json", nil, ""
 		p.toJSON, err = fileload.NewTranscoder(def, twin)
 	}

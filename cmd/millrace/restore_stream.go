@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -40,7 +40,7 @@ func (c *objectCopy) copyRecords(ctx context.Context) error {
 			c.out.Omitted++
 			return nil
 		}
-		if c.out.Records++; r.Kafka && (len(r.Headers) > 0 || !r.Timestamp.IsZero() || r.Value == nil) {
+		if c.out.Records++; len(r.Headers) > 0 || r.Kafka && (!r.Timestamp.IsZero() || r.Value == nil) {
 			c.out.Stripped++
 		}
 		return p.Send(ctx, r.Key, value, nil)
@@ -103,15 +103,16 @@ func (c *objectCopy) converter(ctx context.Context) (func(*client.Record) ([]byt
 	if err != nil {
 		return nil, err
 	}
+	from, to := streamv1.FromPublic(original.Stream), streamv1.FromPublic(copied.Stream)
 	v := &recordConverter{
-		envelope: formats.NewEnvelope(original.Stream), copy: copied.Stream,
+		envelope: formats.NewEnvelope(from), copy: to,
 		// The copy's definition has none of the Avro schemas that the original's records were written with.
-		sameFormat: original.Stream.Format == copied.Stream.Format && s.Avro == nil,
+		sameFormat: from.Format == to.Format && s.Avro == nil,
 	}
-	if v.before, err = newRowReader(original.Stream); err != nil {
+	if v.before, err = newRowReader(from); err != nil {
 		return nil, err
 	}
-	v.after, err = newRowReader(copied.Stream)
+	v.after, err = newRowReader(to)
 	return v.convert, err
 }
 
@@ -120,7 +121,7 @@ func (c *objectCopy) converter(ctx context.Context) (func(*client.Record) ([]byt
 type recordConverter struct {
 	envelope      *formats.Envelope
 	before, after *rowReader // of the original and of the copy
-	copy          *millracev1.Stream
+	copy          *streamv1.Stream
 	sameFormat    bool
 	encoder       *formats.Encoder // nil until a record is rewritten
 }
@@ -168,7 +169,7 @@ type rowReader struct {
 	encoded []byte
 }
 
-func newRowReader(s *millracev1.Stream) (_ *rowReader, err error) {
+func newRowReader(s *streamv1.Stream) (_ *rowReader, err error) {
 	r := &rowReader{}
 	var names []string
 	for i, c := range s.Columns {

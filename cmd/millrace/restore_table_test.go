@@ -7,6 +7,7 @@ import (
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 )
@@ -14,7 +15,7 @@ import (
 func TestCopyOfTableDuringJob(t *testing.T) {
 	table := &sql.Object{
 		Columns: record.Schema{{Name: "id"}, {Name: "n"}}, Uniques: []sql.Unique{{Columns: []int{1}, Primary: true}},
-		Stream: &millracev1.Stream{
+		Stream: &streamv1.Stream{
 			Id: 7, Columns: []*millracev1.Column{{Name: "id"}, {Name: "n"}},
 			Checks: []*millracev1.Check{{Name: "old", Columns: []string{"id"}}, {Name: "of_n", Columns: []string{"n"}}, {Name: "new", Columns: []string{"id"}}},
 		},

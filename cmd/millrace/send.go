@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/sql/fileload"
 )
@@ -54,7 +55,7 @@ func (s *sending) start(ctx context.Context, addr target, paths []string) error 
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(o.validate(), o.proto.validate()); err != nil {
+	if err := cmp.Or(o.validate(), o.proto.validate(o.file)); err != nil {
 		return err
 	}
 	defer s.closeInputs()
@@ -77,6 +78,7 @@ func (s *sending) start(ctx context.Context, addr target, paths []string) error 
 	if err != nil {
 		return err
 	}
+	def := streamv1.FromPublic(info.Stream)
 	s.begun, load.MaxRecord = time.Now(), info.MaxRecordBytes
 	whole := ctx
 	ctx, s.stop = context.WithCancel(ctx)
@@ -88,12 +90,12 @@ func (s *sending) start(ctx context.Context, addr target, paths []string) error 
 	}
 	defer s.p.Abort()
 	if o.generate.what != "" {
-		if s.src, err = o.generate.source(info.Stream, &s.progress); err != nil {
+		if s.src, err = o.generate.source(def, &s.progress); err != nil {
 			return err
 		}
 		return s.run(ctx)
 	}
-	if s.verifier, err = newVerifier(info.Stream, s.addDead); err != nil {
+	if s.verifier, err = newVerifier(def, s.addDead); err != nil {
 		return err
 	}
 	defer s.verifier.close()
@@ -102,11 +104,11 @@ func (s *sending) start(ctx context.Context, addr target, paths []string) error 
 		s.src = &delimitedSource{in: bufio.NewReader(s.pipe), maxBytes: info.MaxRecordBytes}
 		return s.run(ctx)
 	case table != nil:
-		s.reader, err = table.NewReader(whole, info.Stream)
+		s.reader, err = table.NewReader(whole, def)
 	case s.readsPipe():
-		s.reader, err = fileload.NewReader(ctx, s.files, info.Stream, load)
+		s.reader, err = fileload.NewReader(ctx, s.files, def, load)
 	default: // if the cluster stops accepting records, the rest of a file is still counted
-		s.reader, err = fileload.NewReader(whole, s.files, info.Stream, load)
+		s.reader, err = fileload.NewReader(whole, s.files, def, load)
 	}
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"slices"
 
 	"github.com/spf13/pflag"
@@ -17,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record/protobuf"
 	"github.com/millrace/millrace/record/protobuf/protofile"
+	"github.com/millrace/millrace/sql/fileload"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -39,7 +41,10 @@ func (o *protoOptions) register(f *pflag.FlagSet) {
 	f.BoolVar(&o.delimited, "delimited", false, "the input is binary records, each after its length as a varint")
 }
 
-func (o *protoOptions) validate() error {
+func (o *protoOptions) validate(file fileload.Settings) error {
+	if o.delimited && !reflect.ValueOf(file).IsZero() {
+		return usagef("--delimited reads binary records, so flags for text files such as --format do not apply")
+	}
 	if o.file == "" && (o.message != "" || o.key != "" || o.update || o.importPaths != nil) {
 		return usagef("--proto-path, --message, --key and --update-schema need --proto")
 	}
@@ -64,6 +69,9 @@ func (s *sending) applyProto(ctx context.Context, cl *client.Client) error {
 	m, err := protobuf.Load(set, o.message)
 	if err != nil {
 		return err
+	}
+	if exists && o.key != "" && o.key != info.Stream.Key {
+		return fmt.Errorf("%q exists, and its key is not %s; omit --key", s.stream, o.key)
 	}
 	statement := "CREATE STREAM IF NOT EXISTS " + syntax.Quoted(s.stream) + " WITH ("
 	switch {

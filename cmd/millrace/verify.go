@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -14,7 +14,7 @@ import (
 // verifier finds out which records the cluster won't decode, by decoding them as a node does. It works beside the sending, so that it hardly
 // slows it.
 type verifier struct {
-	def  *millracev1.Stream
+	def  *streamv1.Stream
 	dec  *formats.Decoder
 	rows *record.Delta
 	dead func(line int64, why error)
@@ -40,7 +40,7 @@ const (
 )
 
 // newVerifier returns a verifier that tells dead, from a goroutine of its own, of each record that doesn't decode.
-func newVerifier(def *millracev1.Stream, dead func(line int64, why error)) (*verifier, error) {
+func newVerifier(def *streamv1.Stream, dead func(line int64, why error)) (*verifier, error) {
 	dec, err := dataflow.NewDecoder(def, nil)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package projectdir
 
 import (
 	"bufio"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"io/fs"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/record/datafile"
+	"github.com/millrace/millrace/record/protobuf/protofile"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/token"
 )
@@ -92,6 +94,9 @@ func Load(dir string, variable func(name string) (string, bool)) (Files, error) 
 		if text, err = ReadText(paths[i]); err == nil {
 			files[paths[i]], err = substitute(paths[i], text, variable)
 		}
+		if err == nil {
+			files[paths[i]], err = compileProtoFiles(paths[i], files[paths[i]])
+		}
 		if size += len(text); size > syntax.MaxTextBytes {
 			err = fmt.Errorf("the SQL in %s has more than %d bytes; divide it into projects for separate schemas", dir, syntax.MaxTextBytes)
 		}
@@ -112,6 +117,26 @@ func substitute(path, text string, variable func(string) (string, bool)) (string
 			return "", fmt.Errorf("%s:%d: the environment variable %q is not set", path, strings.Count(text[:from], "\n")+1, name)
 		}
 		text = text[:from] + syntax.LiteralText(value) + text[to:]
+	}
+	return text, nil
+}
+
+// compileProtoFiles replaces each option proto_file by the descriptor of that file, whose path is relative to the file of SQL. The lines keep
+// their numbers, unless an option spans several.
+func compileProtoFiles(path, text string) (string, error) {
+	tokens, _ := token.Scan(text)
+	at := func(i int) string { return text[tokens[i].From:tokens[i].To] }
+	for i := len(tokens) - 3; i >= 1; i-- {
+		name, quoted := strings.CutPrefix(at(i+2), "'")
+		if !quoted || tokens[i+1].Kind != token.Equals || !strings.EqualFold(at(i), "proto_file") || at(i-1) != "(" && at(i-1) != "," {
+			continue
+		}
+		set, err := protofile.CompileFile(filepath.Join(filepath.Dir(path), strings.ReplaceAll(strings.TrimSuffix(name, "'"), "''", "'")), nil)
+		if err != nil {
+			return "", fmt.Errorf("%s:%d: %w", path, strings.Count(text[:tokens[i].From], "\n")+1, err)
+		}
+		text = text[:tokens[i].From] + "descriptor = '" + base64.StdEncoding.EncodeToString(set) + "'" + text[tokens[i+2].To:]
+		i -= 2 // the positions of the later tokens have changed
 	}
 	return text, nil
 }

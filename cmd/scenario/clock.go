@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql/syntax"
@@ -118,7 +119,7 @@ func (r *runner) setWatermark(ctx context.Context, arguments string) error {
 	if err != nil {
 		return err
 	}
-	if info.Stream.WatermarkColumn == "" || !info.Stream.WatermarkMarkers {
+	if info.Stream.WatermarkColumn == "" || !streamv1.FromPublic(info.Stream).WatermarkMarkers {
 		return fmt.Errorf("%q is not a stream of the project with a WATERMARK", name)
 	}
 	at += info.Stream.WatermarkDelayUs

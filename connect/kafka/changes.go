@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/debezium"
 	"github.com/millrace/millrace/record/formats"
@@ -24,7 +25,7 @@ type changes struct {
 }
 
 func newChanges(spec *connect.SourceSpec) (*changes, error) {
-	def := &millracev1.Stream{Name: spec.Name, Format: formats.JSON, PrimaryKey: spec.Key, Reading: record.NewestReading()}
+	def := &streamv1.Stream{Name: spec.Name, Format: formats.JSON, PrimaryKey: spec.Key, Reading: record.NewestReading()}
 	def.Reading.TimeUnit, def.Reading.DateOrder = spec.Unit.String(), spec.Dates.String()
 	for _, f := range spec.Columns {
 		def.Columns = append(def.Columns, &millracev1.Column{Name: f.Name, Type: f.Type.String(), Declared: f.Declared.String()})

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -59,15 +60,16 @@ func (w *writer) Compare(ctx context.Context, rows []connect.Change) ([]connect.
 		w.index = nil
 		return nil, w.comparable(ctx)
 	}
-	if err := w.readIndex(ctx); err != nil {
+	if err := cmp.Or(w.protobuf.register(ctx), w.readIndex(ctx)); err != nil {
 		return nil, err
 	}
 	out := make([]connect.Comparison, len(rows))
 	for i := range rows {
-		m := w.encoder.Encode(&rows[i])
+		m, refusal := w.message(&rows[i])
 		value, found := w.index.values[string(m.Key)]
-		// The digest shows that the topic has these bytes, and decoding them shows that they mean the row.
-		equal := found && value == digest(m.Value) && readback.JSONDocument(w.Columns, rows[i].Row, m.Value) && readback.Key(w.Columns, w.Key, rows[i].Row, string(m.Key))
+		// The digest shows that the topic has these bytes, and decoding their JSON shows that they mean the row.
+		equal := found && refusal == nil && value == digest(m.Value) && (w.protobuf != nil || readback.JSONDocument(w.Columns, rows[i].Row, m.Value)) &&
+			readback.Key(w.Columns, w.Key, rows[i].Row, string(m.Key))
 		out[i] = connect.Comparison{Found: found, Equal: equal, Key: string(m.Key)}
 	}
 	return out, nil
@@ -134,7 +136,7 @@ func (w *writer) extraKeys(ctx context.Context, c *connect.Commit) (map[string][
 		if err != nil {
 			return nil, err
 		}
-		delete(extra, string(w.encoder.Encode(change).Key))
+		delete(extra, string(w.encoder.WithoutValue(change).Key))
 	}
 	return extra, nil
 }

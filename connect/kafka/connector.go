@@ -37,7 +37,7 @@ var connection = slices.Concat([]connect.Option{
 	{Name: "mechanism", Aliases: names("sasl.mechanism", "sasl_mechanism"), Choices: []string{"plain", "scram-sha-256", "scram-sha-512", "oauthbearer"}, Default: "plain", Help: "the SASL mechanism"},
 	{Name: "user", Aliases: names("username", "sasl.username"), Help: "the name to log in with"},
 	{Name: "password", Aliases: names("sasl.password"), Secret: true, Help: "the password of the user"},
-	{Name: "registry", Aliases: []string{"schema.registry.url", "properties.schema.registry.url", "schema.registry"}, Help: "the schema registry for Avro records: registry = 'http://127.0.0.1:7080'"},
+	{Name: "registry", Aliases: []string{"schema.registry.url", "properties.schema.registry.url", "schema.registry"}, Help: "the schema registry for Avro and protobuf records: registry = 'http://127.0.0.1:7080'"},
 	{Name: "registry_user", Aliases: []string{"schema.registry.username"}, Help: "the user name for the schema registry"},
 	{Name: "registry_password", Aliases: []string{"schema.registry.password"}, Secret: true, Help: "the password for the schema registry"},
 }, oauthOptions, connect.TLSOptionsIf(encrypted))

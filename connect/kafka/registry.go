@@ -38,6 +38,14 @@ type schemas struct {
 }
 
 func newSchemas(o connect.Options) (*schemas, error) {
+	client, err := registryClient(o)
+	return &schemas{client: client, known: map[uint32]*avro.Decoder{}, unknown: map[uint32]bool{}, wait: unknownFor}, err
+}
+
+var errNotRegistry = fault.New(fault.Invalid, "option registry: the server did not respond like a schema registry")
+
+// registryClient returns a client of the server in the option registry.
+func registryClient(o connect.Options) (*web.Client, error) {
 	given := map[string]string{"url": o.Text("registry"), "timeout": "8s"}
 	for name, from := range map[string]string{"user": "registry_user", "password": "registry_password"} {
 		if o.Has(from) {
@@ -53,7 +61,7 @@ func newSchemas(o connect.Options) (*schemas, error) {
 	if errors.As(err, &wrong) {
 		wrong.Option = "registry"
 	}
-	return &schemas{client: client, known: map[uint32]*avro.Decoder{}, unknown: map[uint32]bool{}, wait: unknownFor}, err
+	return client, err
 }
 
 // answer is a schema as the registry sends it.
@@ -73,7 +81,7 @@ func (s *schemas) get(ctx context.Context, path string) (*answer, error) {
 	}
 	out := &answer{}
 	if err := json.Unmarshal(text, out); err != nil || out.Schema == "" {
-		return nil, fault.New(fault.Invalid, "option registry: the server did not respond like a schema registry")
+		return nil, errNotRegistry
 	}
 	return out, nil
 }

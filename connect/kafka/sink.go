@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,11 +20,11 @@ import (
 )
 
 // sink are the options of a sink that writes to a topic.
-var sink = append([]connect.Option{
+var sink = slices.Concat([]connect.Option{
 	{Name: "topic", Required: true, Help: "the topic to write to, which is created if it does not exist: topic = '...'"},
 	{Name: "partitions", Kind: connect.Number, Help: "the number of partitions if the topic is created; by default, the Kafka cluster's default"},
 	{Name: "progress", Default: "_millrace_sinks", Help: "a compacted topic that stores the last tick that each sink has written"},
-}, connect.MessageOptions...)
+}, connect.MessageOptions, protobufOptions)
 
 const (
 	// transactionTime is the longest that brokers take unless told otherwise. A new writer ends the transaction of an old one at once.
@@ -37,9 +38,10 @@ const (
 // writer writes a view's changes to a topic. Each commit is one transaction, with a record in the progress topic that names its tick.
 type writer struct {
 	connect.SinkSpec
-	topic   *topic
-	notes   string // the progress topic
-	encoder *connect.Encoder
+	topic    *topic
+	notes    string // the progress topic
+	encoder  *connect.Encoder
+	protobuf *protobufValues // nil: the values are JSON
 
 	producer    *kgo.Client // nil until the first transaction
 	recordBytes int         // the limit for one record
@@ -62,6 +64,9 @@ func openSink(_ context.Context, spec connect.SinkSpec) (connect.Sink, error) {
 		return nil, &connect.OptionError{Option: "topic", Message: "topic \"" + w.notes + "\" stores the progress of sinks", Hint: "specify another topic"}
 	}
 	var err error
+	if w.protobuf, err = newProtobufValues(spec); err != nil {
+		return nil, err
+	}
 	if w.topic, err = openTopic(spec.Options); err != nil {
 		return nil, err
 	}
@@ -125,6 +130,9 @@ func (w *writer) Check(ctx context.Context) error {
 	}
 	if len(w.Key) == 0 && strings.Contains(configs["cleanup.policy"], "compact") {
 		return &connect.OptionError{Option: "topic", Message: "topic \"" + w.topic.name + "\" is compacted, but the rows have no key", Hint: "name another topic, or set the option key"}
+	}
+	if err := w.protobuf.register(ctx); err != nil {
+		return err
 	}
 	if err := w.make(ctx, true, w.topic.name, int32(w.Options.Int("partitions")), w.settings()); err != nil {
 		return err
@@ -256,6 +264,9 @@ func (w *writer) Write(ctx context.Context, c *connect.Commit) error {
 		w.Warn("topic %q has lost the sink's position, so the sink continues after tick %d and may repeat its last commits", w.notes, c.Previous)
 	}
 	w.unplaced = false
+	if err := w.protobuf.register(ctx); err != nil {
+		return err
+	}
 	var extra map[string][16]byte
 	var err error
 	if w.index = nil; c.Resync {
@@ -274,7 +285,7 @@ func (w *writer) Write(ctx context.Context, c *connect.Commit) error {
 			if err != nil {
 				return err
 			}
-			m := w.encoder.Encode(ch)
+			m, refusal := w.message(ch)
 			r := &kgo.Record{Topic: w.topic.name, Key: m.Key, Value: m.Value, Timestamp: time.UnixMicro(int64(ch.Tick))}
 			size := len(m.Key) + len(m.Value)
 			for _, h := range m.Headers {
@@ -282,7 +293,10 @@ func (w *writer) Write(ctx context.Context, c *connect.Commit) error {
 				size += len(h.Name) + len(h.Value)
 			}
 			if size > w.recordBytes {
-				if err := c.Refuse(ch, fault.New(fault.TooLarge, "the record has %d bytes, but the topic accepts %d; raise its max.message.bytes", size, w.recordBytes)); err != nil {
+				refusal = fault.New(fault.TooLarge, "the record has %d bytes, but the topic accepts %d; raise its max.message.bytes", size, w.recordBytes)
+			}
+			if refusal != nil {
+				if err := c.Refuse(ch, refusal); err != nil {
 					return err
 				}
 				continue

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/columnar"
 	"github.com/millrace/millrace/record/formats"
@@ -39,7 +39,7 @@ type Batch struct {
 
 // Builder builds the files of one stream, one after another. It is not safe for concurrent use.
 type Builder struct {
-	def    *millracev1.Stream
+	def    *streamv1.Stream
 	limits Limits
 	avro   formats.AvroSource
 	writer columnar.Writer
@@ -57,7 +57,7 @@ type Builder struct {
 }
 
 // NewBuilder returns a builder for a stream to which column files apply. It calls step about every millisecond while it encodes.
-func NewBuilder(def *millracev1.Stream, limits Limits, avro formats.AvroSource, step func()) *Builder {
+func NewBuilder(def *streamv1.Stream, limits Limits, avro formats.AvroSource, step func()) *Builder {
 	b := &Builder{def: def, limits: limits, avro: avro, visible: record.NewColumn(record.BigInt, 0)}
 	b.writer.Step = step
 	b.writer.Unindexed = func(name string) bool { return name == visibleColumn || name == plan.ColOffset || name == plan.ColTick }
@@ -156,7 +156,7 @@ func (b *Builder) Finish(end ids.Offset, atLogEnd bool) ([]byte, Range, error) {
 }
 
 // Empty returns a file without rows for a stream to which column files do not apply. It can still hold the records of its range.
-func Empty(def *millracev1.Stream, from, end ids.Offset, short bool) ([]byte, Range, error) {
+func Empty(def *streamv1.Stream, from, end ids.Offset, short bool) ([]byte, Range, error) {
 	b := Builder{file: Range{From: from, End: end, Lowest: end, Short: short, Omitted: true, schema: def.Schema, signature: signature(def, def.Schema)}}
 	file, err := b.write()
 	return file, b.file, err

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/columnar"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -28,7 +29,7 @@ var hiddenColumns = []string{
 }
 
 // Applies reports whether the column files of a stream can have rows.
-func Applies(def *millracev1.Stream) bool {
+func Applies(def *streamv1.Stream) bool {
 	shadows := func(c *millracev1.Column) bool {
 		return c.Name == visibleColumn || slices.Contains(hiddenColumns, c.Name)
 	}
@@ -78,12 +79,12 @@ func RangeOf(file io.ReaderAt, size int64) (Range, error) {
 }
 
 // hasSchemaOf reports whether the stream has the schema of the range's batches.
-func (r *Range) hasSchemaOf(def *millracev1.Stream) bool {
+func (r *Range) hasSchemaOf(def *streamv1.Stream) bool {
 	return r.schema == def.Schema || def.Log == 0 && int(r.schema) < len(def.Schemas)
 }
 
 // Inspect is Scanner.Open for a caller that does not read the rows.
-func Inspect(def *millracev1.Stream, file io.ReaderAt, size int64) (r Range, current bool, err error) {
+func Inspect(def *streamv1.Stream, file io.ReaderAt, size int64) (r Range, current bool, err error) {
 	var reader columnar.Reader
 	if err := reader.Open(file, size); err != nil {
 		return r, false, err
@@ -94,7 +95,7 @@ func Inspect(def *millracev1.Stream, file io.ReaderAt, size int64) (r Range, cur
 
 // signature hashes everything that may affect how the batches with a schema are decoded. A batch keeps its schema, so adding or dropping
 // a column leaves the files valid. Fields are removed by name, so that a new field counts until it is listed here.
-func signature(def *millracev1.Stream, schema uint32) uint64 {
+func signature(def *streamv1.Stream, schema uint32) uint64 {
 	then := proto.CloneOf(formats.SchemaAt(def, schema))
 	then.Name, then.RetentionUs, then.RetentionBytes, then.IdleUs, then.QuietAfterUs, then.Truncated = "", 0, 0, 0, 0, false
 	// These affect only _watermark and _partition, which are not stored.

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/columnar"
 	"github.com/millrace/millrace/record/formats"
@@ -40,7 +40,7 @@ var (
 
 // Config describes a scan.
 type Config struct {
-	Stream    *millracev1.Stream
+	Stream    *streamv1.Stream
 	Partition ids.PartitionID
 	// Decoder is the scan's decoder for batches. The scanner returns the same columns. If _watermark is among them, the scanner
 	// advances the decoder's highest event time.

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -20,7 +21,7 @@ type Condition struct {
 }
 
 // Conditions compiles the CHECK constraints of a table, as the columns of its definition are.
-func Conditions(s *millracev1.Stream) ([]*Condition, error) {
+func Conditions(s *streamv1.Stream) ([]*Condition, error) {
 	var out []*Condition
 	checks := slices.SortedFunc(slices.Values(s.Checks), func(a, b *millracev1.Check) int { return strings.Compare(a.Name, b.Name) })
 	for _, check := range checks { // in PostgreSQL's order: the first that is broken is told

@@ -7,6 +7,7 @@ package internaltable
 import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 	ConsumerOffsets = "__consumer_offsets"
 	// Ends is a raw stream whose batches prepare the commits of Kafka transactions.
 	Ends = "_ends"
-	// IngestKeys has a digest of each recent request to /ingest that had an idempotency key.
+	// IngestKeys has a digest of each recent request that had an idempotency key.
 	IngestKeys = "_ingest_keys"
 	// KafkaState is a raw stream with the state of Kafka groups and transactional IDs.
 	KafkaState = "_kafka_state"
@@ -34,6 +35,8 @@ const (
 	Notified = "_notified"
 	// Problems has the cluster's current problems, which the built-in alert reports.
 	Problems = "_problems"
+	// Producers has the last sequence of each named producer, by the ID of its stream.
+	Producers = "_producers"
 	// QueueState is a raw stream with the state of the jobs of queues and share groups.
 	QueueState = "_queue_state"
 	// Registry has the schema registry's entries. Privileges on it apply to all subjects.
@@ -48,6 +51,8 @@ const (
 	Sinks = "_sinks"
 	// SourcePositions stores the positions of sources.
 	SourcePositions = "_source_positions"
+	// Subscribers stores the positions of named subscribers, by the name of their view.
+	Subscribers = "_subscribers"
 )
 
 // definitions has every reserved name. The statement is empty if SQL does not define the relation.
@@ -62,6 +67,8 @@ var definitions = map[string]string{
 	Notified: `CREATE TABLE _notified (alert TEXT, receiver TEXT, endpoint TEXT, version BIGINT NOT NULL, told JSONB NOT NULL,
 	PRIMARY KEY (alert, receiver, endpoint))`,
 	Problems: `CREATE TABLE _problems (problem TEXT, object TEXT, severity TEXT, text TEXT, advice TEXT, PRIMARY KEY (problem, object))`,
+	Producers: `CREATE TABLE _producers (stream BIGINT, name TEXT, owner BIGINT NOT NULL, sequence BIGINT NOT NULL, digests TEXT NOT NULL,
+	seen TIMESTAMPTZ NOT NULL, PRIMARY KEY (stream, name))`,
 	Registry: `CREATE TABLE _registry (number BIGINT PRIMARY KEY, entry JSONB NOT NULL)`,
 	RuleAlerts: `CREATE TABLE _rule_alerts (rule_group TEXT, instance TEXT, rule TEXT, alert TEXT, labels JSONB, annotations JSONB, value TEXT, state TEXT,
 	since TIMESTAMPTZ, fired_at TIMESTAMPTZ, absent_at TIMESTAMPTZ, resolved_at TIMESTAMPTZ, PRIMARY KEY (rule_group, instance))`,
@@ -71,6 +78,8 @@ var definitions = map[string]string{
 	Sinks: `CREATE TABLE _sinks (sink BIGINT PRIMARY KEY, epoch BIGINT NOT NULL, round BIGINT NOT NULL, tick BIGINT NOT NULL, passed BIGINT NOT NULL,
 	offsets JSONB NOT NULL)`,
 	SourcePositions: `CREATE TABLE _source_positions (job TEXT, item TEXT, value TEXT NOT NULL, PRIMARY KEY (job, item))`,
+	Subscribers: `CREATE TABLE _subscribers (view TEXT, name TEXT, owner BIGINT NOT NULL, tick BIGINT NOT NULL, held BIGINT NOT NULL,
+	seen TIMESTAMPTZ NOT NULL, PRIMARY KEY (view, name))`,
 
 	Claims: "", Commits: "", ConsumerOffsets: "", Ends: "", KafkaState: "", QueueState: "",
 }
@@ -87,7 +96,7 @@ func Definition(name string) string { return definitions[name] }
 // CreateRaw returns the command that creates a raw internal stream unless it exists. A retention of 0 keeps records until they are trimmed.
 func CreateRaw(name string, retentionMicros int64) *internalv1.Command {
 	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
-		Def: &internalv1.StreamDef{Internal: true, Stream: &millracev1.Stream{
+		Def: &internalv1.StreamDef{Internal: true, Stream: &streamv1.Stream{
 			Name: name, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}, RetentionUs: retentionMicros,
 		}},
 		IfNotExists: true,

@@ -17,11 +17,8 @@ import (
 	"github.com/bufbuild/protocompile"
 	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/protoutil"
-	_ "google.golang.org/genproto/googleapis/rpc/status" // registers google/rpc/status.proto
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/pluginpb"
 )
@@ -72,9 +69,10 @@ func run(root string, check bool) error {
 	return nil
 }
 
+// protoFiles lists Millrace's own files. The code for the others comes with gRPC.
 func protoFiles(dir string) ([]string, error) {
 	var out []string
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(dir, "millrace"), func(path string, d fs.DirEntry, err error) error {
 		if err == nil && strings.HasSuffix(path, ".proto") {
 			rel, _ := filepath.Rel(dir, path)
 			out = append(out, filepath.ToSlash(rel))
@@ -87,17 +85,8 @@ func protoFiles(dir string) ([]string, error) {
 
 // request compiles the sources to the request that every protoc plugin reads on its standard input.
 func request(dir string, sources []string) (*pluginpb.CodeGeneratorRequest, error) {
-	registered := protocompile.ResolverFunc(func(path string) (protocompile.SearchResult, error) {
-		fd, err := protoregistry.GlobalFiles.FindFileByPath(path)
-		if err != nil {
-			return protocompile.SearchResult{}, err
-		}
-		return protocompile.SearchResult{Proto: protodesc.ToFileDescriptorProto(fd)}, nil
-	})
 	compiler := protocompile.Compiler{
-		Resolver: protocompile.WithStandardImports(protocompile.CompositeResolver{
-			&protocompile.SourceResolver{ImportPaths: []string{dir}}, registered,
-		}),
+		Resolver:       protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{dir}}),
 		SourceInfoMode: protocompile.SourceInfoStandard,
 	}
 	files, err := compiler.Compile(context.Background(), sources...)

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -21,7 +22,7 @@ type columnEraser struct {
 }
 
 // newColumnEraser returns nil if the table has never lost a column.
-func newColumnEraser(def *millracev1.Stream) (_ *columnEraser, err error) {
+func newColumnEraser(def *streamv1.Stream) (_ *columnEraser, err error) {
 	e := &columnEraser{current: def.Schema, stale: map[uint32]bool{}}
 	for i, schema := range def.Schemas {
 		for _, was := range schema.Columns {

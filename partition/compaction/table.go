@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // A table's log is compacted by key: the primary appends the rows again whose last record lies in the front of the log,
@@ -37,7 +37,7 @@ type tableProgress struct {
 // compacted is a table's log as the loop found it.
 type compacted struct {
 	replica.LogState
-	def *millracev1.Stream
+	def *streamv1.Stream
 
 	vacuum   ids.Tick // see StreamDef.VacuumTick
 	width    uint32

@@ -11,11 +11,12 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
 
-var stream = &millracev1.Stream{Id: 7, Name: "s", Format: "json", Columns: []*millracev1.Column{{Name: "n", Type: "bigint"}}}
+var stream = &streamv1.Stream{Id: 7, Name: "s", Format: "json", Columns: []*millracev1.Column{{Name: "n", Type: "bigint"}}}
 
 func newBatch(base ids.Offset, records ...string) logformat.Batch {
 	var b formats.BatchBuilder

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestHeldProducer: when a new producer's first batch has waited too long for the partition to open, those behind it go with it.
@@ -17,7 +17,7 @@ func TestHeldProducer(t *testing.T) {
 	r := New(0, "a", 1, opt, func(logformat.ProducerKey) (logformat.ProducerRecord, bool, error) {
 		return logformat.ProducerRecord{}, false, nil
 	}, 16)
-	r.log.cat = &Catalog{Streams: map[ids.StreamID]*internalv1.StreamDef{1: {Stream: &millracev1.Stream{Id: 1}}}, NextID: 2}
+	r.log.cat = &Catalog{Streams: map[ids.StreamID]*internalv1.StreamDef{1: {Stream: &streamv1.Stream{Id: 1}}}, NextID: 2}
 	r.configure(0, &internalv1.PartitionConfig{Epoch: 1, Primary: "a", Replicas: []string{"a"}, InSync: []string{"a"}})
 	for i, producer := range []int64{7, 8, 7} {
 		h, err := logformat.KafkaHeader(batchtest.Kafka(producer, 0, int32(i/2), 0, "v"))

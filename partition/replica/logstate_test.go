@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // testReplica returns node self's replica of a partition with stream 1, whose primary is "a".
@@ -18,7 +18,7 @@ func testReplica(self ids.NodeID, members ...string) *Replica {
 	opt := &Options{HoldWait: time.Second, AckTimeout: time.Second, CommitTimeout: time.Second}
 	opt.RecentBytes.Store(64 << 10)
 	r := New(0, self, 1, opt, nil, 16)
-	cat := NewCatalog(&internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1}}}})
+	cat := NewCatalog(&internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1}}}})
 	r.Apply(0, cat, &internalv1.PartitionConfig{Epoch: 2, Primary: "a", Replicas: members, InSync: members})
 	r.Written(0, r.log.writes.last)
 	r.Sequencer().Tick(0, 5, 1)

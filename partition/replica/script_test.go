@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // TestReplica runs the scripts of testdata/replica: protocol steps in; writes, messages, answers and closed ticks out.
@@ -24,7 +24,7 @@ func TestReplica(t *testing.T) {
 		s := &sim{t: t, rng: rand.New(rand.NewPCG(1, 1)), committed: map[logformat.LSN]logformat.Header{}, committers: map[ids.Epoch]ids.NodeID{}, ledger: newLedger(), healing: true, out: &strings.Builder{}}
 		st := &internalv1.ClusterState{Index: 1, Replicas: 3, NextObjectId: 3}
 		for i := range 2 {
-			st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Id: uint64(i + 1)}})
+			st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Id: uint64(i + 1)}})
 		}
 		s.states = []*internalv1.ClusterState{st}
 		for _, id := range []ids.NodeID{"a", "b", "c"} {

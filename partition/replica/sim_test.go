@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/mistakes"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 var (
@@ -133,7 +133,7 @@ func runSim(t *testing.T, seed uint64) {
 	s := &sim{t: t, rng: rand.New(rand.NewPCG(seed, 7)), committed: map[logformat.LSN]logformat.Header{}, committers: map[ids.Epoch]ids.NodeID{}, ledger: newLedger(), tick: 1000}
 	st := &internalv1.ClusterState{Index: 1, Replicas: 3, NextObjectId: simClaimsLog + 1}
 	for i := range simClaimsLog {
-		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &millracev1.Stream{Id: uint64(i + 1)}})
+		st.Streams = append(st.Streams, &internalv1.StreamDef{Stream: &streamv1.Stream{Id: uint64(i + 1)}})
 	}
 	st.Partitions = []*internalv1.PartitionConfig{{Epoch: 1, Primary: "a", Replicas: []string{"a", "b", "c"}, InSync: []string{"a", "b", "c"}, EpochIndex: 1}}
 	if seed%4 >= 2 || seed%8 == 1 {

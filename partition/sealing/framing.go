@@ -12,7 +12,7 @@ import (
 const (
 	keyPart = iota
 	valuePart
-	headersPart // of a Kafka record: their number and their encoding
+	headersPart // of a Kafka record: their number and their encoding; of a native one: their fields
 	partKinds
 )
 
@@ -34,7 +34,7 @@ func split(raw []byte, kafka bool, fn func(*parts)) {
 	if !kafka {
 		for it := formats.NewIter(raw); ; fn(&p) {
 			if n := formats.BlankSize(it.Rest()); n > 0 {
-				p.text[keyPart], p.text[valuePart] = it.Rest()[:n], nil
+				p.text = [partKinds][]byte{keyPart: it.Rest()[:n]}
 				it.Skip(1)
 				continue
 			}
@@ -42,7 +42,7 @@ func split(raw []byte, kafka bool, fn func(*parts)) {
 				return
 			}
 			key, hasKey := it.Key()
-			if p.text[keyPart], p.text[valuePart] = nil, it.Value(); hasKey {
+			if p.text = [partKinds][]byte{valuePart: it.Value(), headersPart: it.EncodedHeaders()}; hasKey {
 				p.text[keyPart] = key
 			}
 		}
@@ -89,18 +89,19 @@ func (in *kafkaInput) bytes() (b []byte) {
 // appendNative appends a record as an element of millrace.v1.Records.
 func (p *parts) appendNative(dst []byte) []byte {
 	const field1, field2 = 1<<3 | 2, 2<<3 | 2
-	key, value := p.text[keyPart], p.text[valuePart]
+	key, value, headers := p.text[keyPart], p.text[valuePart], p.text[headersPart]
 	if value == nil {
 		return append(dst, key...)
 	}
-	size := 1 + uvarintLen(uint64(len(value))) + len(value)
+	size := 1 + uvarintLen(uint64(len(value))) + len(value) + len(headers)
 	if key != nil {
 		size += 1 + uvarintLen(uint64(len(key))) + len(key)
 	}
 	if dst = binary.AppendUvarint(append(dst, field1), uint64(size)); key != nil {
 		dst = append(binary.AppendUvarint(append(dst, field1), uint64(len(key))), key...)
 	}
-	return append(binary.AppendUvarint(append(dst, field2), uint64(len(value))), value...)
+	dst = append(binary.AppendUvarint(append(dst, field2), uint64(len(value))), value...)
+	return append(dst, headers...)
 }
 
 // appendKafka appends a record as the i-th of a Kafka batch.

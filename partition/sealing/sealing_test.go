@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -85,8 +86,8 @@ func TestSpellingsNeverChange(t *testing.T) {
 	}
 }
 
-func stream(format, columns string) *millracev1.Stream {
-	s := &millracev1.Stream{Name: "s", Format: format, Reading: record.NewestReading()}
+func stream(format, columns string) *streamv1.Stream {
+	s := &streamv1.Stream{Name: "s", Format: format, Reading: record.NewestReading()}
 	for c := range strings.SplitSeq(columns, ", ") {
 		name, typeName, _ := strings.Cut(c, " ")
 		s.Columns = append(s.Columns, &millracev1.Column{Name: name, Type: typeName})
@@ -118,7 +119,7 @@ func batchesOf(t testing.TB, records []recordbatch.Record, kafka func(batch int)
 }
 
 // seal returns the column file of batches without and with their records, and checks that they are rebuilt from it.
-func seal(t testing.TB, def *millracev1.Stream, batches []Batch) (rows, packed []byte) {
+func seal(t testing.TB, def *streamv1.Stream, batches []Batch) (rows, packed []byte) {
 	t.Helper()
 	rows, packed = sealWith(t, columnscan.NewBuilder(def, columnscan.Limits{Rows: 1 << 20, Bytes: 8 << 20}, nil, func() {}), def.Format, batches)
 	expectRebuilt(t, packed, batches)
@@ -166,7 +167,7 @@ func choose[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len
 // sample is the kind of records that one producer writes.
 type sample struct {
 	name  string
-	def   *millracev1.Stream
+	def   *streamv1.Stream
 	value func(rng *rand.Rand, at time.Time) []byte
 }
 

@@ -826,6 +826,126 @@ func (*SetOffsetsResponse) Descriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{9}
 }
 
+type ConsumeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Log           uint64                 `protobuf:"varint,2,opt,name=log,proto3" json:"log,omitempty"`                                                                                  // the ID of the topic
+	Role          uint64                 `protobuf:"varint,3,opt,name=role,proto3" json:"role,omitempty"`                                                                                // the client's; 0 while authentication is off
+	Commit        map[uint32]uint64      `protobuf:"bytes,4,rep,name=commit,proto3" json:"commit,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by partition; empty: the request only reads
+	First         bool                   `protobuf:"varint,5,opt,name=first,proto3" json:"first,omitempty"`                                                                              // commit only if the group has no offsets in the topic
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumeRequest) Reset() {
+	*x = ConsumeRequest{}
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumeRequest) ProtoMessage() {}
+
+func (x *ConsumeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumeRequest.ProtoReflect.Descriptor instead.
+func (*ConsumeRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ConsumeRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ConsumeRequest) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *ConsumeRequest) GetRole() uint64 {
+	if x != nil {
+		return x.Role
+	}
+	return 0
+}
+
+func (x *ConsumeRequest) GetCommit() map[uint32]uint64 {
+	if x != nil {
+		return x.Commit
+	}
+	return nil
+}
+
+func (x *ConsumeRequest) GetFirst() bool {
+	if x != nil {
+		return x.First
+	}
+	return false
+}
+
+type ConsumeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offsets       map[uint32]uint64      `protobuf:"bytes,1,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by partition, if the request only reads
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumeResponse) Reset() {
+	*x = ConsumeResponse{}
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumeResponse) ProtoMessage() {}
+
+func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
+func (*ConsumeResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *ConsumeResponse) GetOffsets() map[uint32]uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
 type GroupRowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -834,7 +954,7 @@ type GroupRowsRequest struct {
 
 func (x *GroupRowsRequest) Reset() {
 	*x = GroupRowsRequest{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -846,7 +966,7 @@ func (x *GroupRowsRequest) String() string {
 func (*GroupRowsRequest) ProtoMessage() {}
 
 func (x *GroupRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -859,7 +979,7 @@ func (x *GroupRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRowsRequest.ProtoReflect.Descriptor instead.
 func (*GroupRowsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{12}
 }
 
 type GroupRowsResponse struct {
@@ -871,7 +991,7 @@ type GroupRowsResponse struct {
 
 func (x *GroupRowsResponse) Reset() {
 	*x = GroupRowsResponse{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +1003,7 @@ func (x *GroupRowsResponse) String() string {
 func (*GroupRowsResponse) ProtoMessage() {}
 
 func (x *GroupRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +1016,7 @@ func (x *GroupRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRowsResponse.ProtoReflect.Descriptor instead.
 func (*GroupRowsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GroupRowsResponse) GetRows() []*GroupRow {
@@ -921,7 +1041,7 @@ type GroupRow struct {
 
 func (x *GroupRow) Reset() {
 	*x = GroupRow{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1053,7 @@ func (x *GroupRow) String() string {
 func (*GroupRow) ProtoMessage() {}
 
 func (x *GroupRow) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1066,7 @@ func (x *GroupRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRow.ProtoReflect.Descriptor instead.
 func (*GroupRow) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupRow) GetGroup() string {
@@ -1013,7 +1133,7 @@ type GroupRowOffset struct {
 
 func (x *GroupRowOffset) Reset() {
 	*x = GroupRowOffset{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1145,7 @@ func (x *GroupRowOffset) String() string {
 func (*GroupRowOffset) ProtoMessage() {}
 
 func (x *GroupRowOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1158,7 @@ func (x *GroupRowOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRowOffset.ProtoReflect.Descriptor instead.
 func (*GroupRowOffset) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupRowOffset) GetTopic() string {
@@ -1099,7 +1219,7 @@ type LogExtentsRequest struct {
 
 func (x *LogExtentsRequest) Reset() {
 	*x = LogExtentsRequest{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1231,7 @@ func (x *LogExtentsRequest) String() string {
 func (*LogExtentsRequest) ProtoMessage() {}
 
 func (x *LogExtentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1244,7 @@ func (x *LogExtentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogExtentsRequest.ProtoReflect.Descriptor instead.
 func (*LogExtentsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LogExtentsRequest) GetLogs() []*LogPlace {
@@ -1145,7 +1265,7 @@ type LogPlace struct {
 
 func (x *LogPlace) Reset() {
 	*x = LogPlace{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1277,7 @@ func (x *LogPlace) String() string {
 func (*LogPlace) ProtoMessage() {}
 
 func (x *LogPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1290,7 @@ func (x *LogPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPlace.ProtoReflect.Descriptor instead.
 func (*LogPlace) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LogPlace) GetPartition() uint32 {
@@ -1203,7 +1323,7 @@ type LogExtentsResponse struct {
 
 func (x *LogExtentsResponse) Reset() {
 	*x = LogExtentsResponse{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1335,7 @@ func (x *LogExtentsResponse) String() string {
 func (*LogExtentsResponse) ProtoMessage() {}
 
 func (x *LogExtentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1348,7 @@ func (x *LogExtentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogExtentsResponse.ProtoReflect.Descriptor instead.
 func (*LogExtentsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LogExtentsResponse) GetLogs() []*LogExtent {
@@ -1251,7 +1371,7 @@ type LogExtent struct {
 
 func (x *LogExtent) Reset() {
 	*x = LogExtent{}
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1383,7 @@ func (x *LogExtent) String() string {
 func (*LogExtent) ProtoMessage() {}
 
 func (x *LogExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_groups_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_groups_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1396,7 @@ func (x *LogExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogExtent.ProtoReflect.Descriptor instead.
 func (*LogExtent) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_groups_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogExtent) GetKnown() bool {
@@ -1395,7 +1515,21 @@ const file_millrace_internal_v1_groups_proto_rawDesc = "" +
 	"\x11SetOffsetsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12>\n" +
 	"\aoffsets\x18\x02 \x03(\v2$.millrace.internal.v1.GroupRowOffsetR\aoffsets\"\x14\n" +
-	"\x12SetOffsetsResponse\"\x12\n" +
+	"\x12SetOffsetsResponse\"\xe7\x01\n" +
+	"\x0eConsumeRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
+	"\x03log\x18\x02 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04role\x18\x03 \x01(\x04R\x04role\x12H\n" +
+	"\x06commit\x18\x04 \x03(\v20.millrace.internal.v1.ConsumeRequest.CommitEntryR\x06commit\x12\x14\n" +
+	"\x05first\x18\x05 \x01(\bR\x05first\x1a9\n" +
+	"\vCommitEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x01\n" +
+	"\x0fConsumeResponse\x12L\n" +
+	"\aoffsets\x18\x01 \x03(\v22.millrace.internal.v1.ConsumeResponse.OffsetsEntryR\aoffsets\x1a:\n" +
+	"\fOffsetsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x12\n" +
 	"\x10GroupRowsRequest\"G\n" +
 	"\x11GroupRowsResponse\x122\n" +
 	"\x04rows\x18\x01 \x03(\v2\x1e.millrace.internal.v1.GroupRowR\x04rows\"\xe7\x01\n" +
@@ -1430,12 +1564,13 @@ const file_millrace_internal_v1_groups_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\x03R\x03end\x12!\n" +
 	"\fat_timestamp\x18\x04 \x01(\x03R\vatTimestamp\x12\x19\n" +
 	"\x05bytes\x18\x05 \x01(\x03H\x00R\x05bytes\x88\x01\x01B\b\n" +
-	"\x06_bytes2\x9d\x02\n" +
+	"\x06_bytes2\xf5\x02\n" +
 	"\x06Groups\x12W\n" +
 	"\x04Rows\x12&.millrace.internal.v1.GroupRowsRequest\x1a'.millrace.internal.v1.GroupRowsResponse\x12Y\n" +
 	"\x04Ends\x12'.millrace.internal.v1.LogExtentsRequest\x1a(.millrace.internal.v1.LogExtentsResponse\x12_\n" +
 	"\n" +
-	"SetOffsets\x12'.millrace.internal.v1.SetOffsetsRequest\x1a(.millrace.internal.v1.SetOffsetsResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"SetOffsets\x12'.millrace.internal.v1.SetOffsetsRequest\x1a(.millrace.internal.v1.SetOffsetsResponse\x12V\n" +
+	"\aConsume\x12$.millrace.internal.v1.ConsumeRequest\x1a%.millrace.internal.v1.ConsumeResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_groups_proto_rawDescOnce sync.Once
@@ -1449,7 +1584,7 @@ func file_millrace_internal_v1_groups_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_groups_proto_rawDescData
 }
 
-var file_millrace_internal_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_millrace_internal_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_millrace_internal_v1_groups_proto_goTypes = []any{
 	(*GroupRecord)(nil),           // 0: millrace.internal.v1.GroupRecord
 	(*ConsumersRecord)(nil),       // 1: millrace.internal.v1.ConsumersRecord
@@ -1461,14 +1596,18 @@ var file_millrace_internal_v1_groups_proto_goTypes = []any{
 	(*GroupOffset)(nil),           // 7: millrace.internal.v1.GroupOffset
 	(*SetOffsetsRequest)(nil),     // 8: millrace.internal.v1.SetOffsetsRequest
 	(*SetOffsetsResponse)(nil),    // 9: millrace.internal.v1.SetOffsetsResponse
-	(*GroupRowsRequest)(nil),      // 10: millrace.internal.v1.GroupRowsRequest
-	(*GroupRowsResponse)(nil),     // 11: millrace.internal.v1.GroupRowsResponse
-	(*GroupRow)(nil),              // 12: millrace.internal.v1.GroupRow
-	(*GroupRowOffset)(nil),        // 13: millrace.internal.v1.GroupRowOffset
-	(*LogExtentsRequest)(nil),     // 14: millrace.internal.v1.LogExtentsRequest
-	(*LogPlace)(nil),              // 15: millrace.internal.v1.LogPlace
-	(*LogExtentsResponse)(nil),    // 16: millrace.internal.v1.LogExtentsResponse
-	(*LogExtent)(nil),             // 17: millrace.internal.v1.LogExtent
+	(*ConsumeRequest)(nil),        // 10: millrace.internal.v1.ConsumeRequest
+	(*ConsumeResponse)(nil),       // 11: millrace.internal.v1.ConsumeResponse
+	(*GroupRowsRequest)(nil),      // 12: millrace.internal.v1.GroupRowsRequest
+	(*GroupRowsResponse)(nil),     // 13: millrace.internal.v1.GroupRowsResponse
+	(*GroupRow)(nil),              // 14: millrace.internal.v1.GroupRow
+	(*GroupRowOffset)(nil),        // 15: millrace.internal.v1.GroupRowOffset
+	(*LogExtentsRequest)(nil),     // 16: millrace.internal.v1.LogExtentsRequest
+	(*LogPlace)(nil),              // 17: millrace.internal.v1.LogPlace
+	(*LogExtentsResponse)(nil),    // 18: millrace.internal.v1.LogExtentsResponse
+	(*LogExtent)(nil),             // 19: millrace.internal.v1.LogExtent
+	nil,                           // 20: millrace.internal.v1.ConsumeRequest.CommitEntry
+	nil,                           // 21: millrace.internal.v1.ConsumeResponse.OffsetsEntry
 }
 var file_millrace_internal_v1_groups_proto_depIdxs = []int32{
 	5,  // 0: millrace.internal.v1.GroupRecord.members:type_name -> millrace.internal.v1.GroupMember
@@ -1478,22 +1617,26 @@ var file_millrace_internal_v1_groups_proto_depIdxs = []int32{
 	4,  // 4: millrace.internal.v1.ConsumersMember.held:type_name -> millrace.internal.v1.ConsumersPartitions
 	4,  // 5: millrace.internal.v1.ConsumersMember.revoking:type_name -> millrace.internal.v1.ConsumersPartitions
 	6,  // 6: millrace.internal.v1.GroupMember.protocols:type_name -> millrace.internal.v1.GroupProtocol
-	13, // 7: millrace.internal.v1.SetOffsetsRequest.offsets:type_name -> millrace.internal.v1.GroupRowOffset
-	12, // 8: millrace.internal.v1.GroupRowsResponse.rows:type_name -> millrace.internal.v1.GroupRow
-	13, // 9: millrace.internal.v1.GroupRow.offsets:type_name -> millrace.internal.v1.GroupRowOffset
-	15, // 10: millrace.internal.v1.LogExtentsRequest.logs:type_name -> millrace.internal.v1.LogPlace
-	17, // 11: millrace.internal.v1.LogExtentsResponse.logs:type_name -> millrace.internal.v1.LogExtent
-	10, // 12: millrace.internal.v1.Groups.Rows:input_type -> millrace.internal.v1.GroupRowsRequest
-	14, // 13: millrace.internal.v1.Groups.Ends:input_type -> millrace.internal.v1.LogExtentsRequest
-	8,  // 14: millrace.internal.v1.Groups.SetOffsets:input_type -> millrace.internal.v1.SetOffsetsRequest
-	11, // 15: millrace.internal.v1.Groups.Rows:output_type -> millrace.internal.v1.GroupRowsResponse
-	16, // 16: millrace.internal.v1.Groups.Ends:output_type -> millrace.internal.v1.LogExtentsResponse
-	9,  // 17: millrace.internal.v1.Groups.SetOffsets:output_type -> millrace.internal.v1.SetOffsetsResponse
-	15, // [15:18] is the sub-list for method output_type
-	12, // [12:15] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 7: millrace.internal.v1.SetOffsetsRequest.offsets:type_name -> millrace.internal.v1.GroupRowOffset
+	20, // 8: millrace.internal.v1.ConsumeRequest.commit:type_name -> millrace.internal.v1.ConsumeRequest.CommitEntry
+	21, // 9: millrace.internal.v1.ConsumeResponse.offsets:type_name -> millrace.internal.v1.ConsumeResponse.OffsetsEntry
+	14, // 10: millrace.internal.v1.GroupRowsResponse.rows:type_name -> millrace.internal.v1.GroupRow
+	15, // 11: millrace.internal.v1.GroupRow.offsets:type_name -> millrace.internal.v1.GroupRowOffset
+	17, // 12: millrace.internal.v1.LogExtentsRequest.logs:type_name -> millrace.internal.v1.LogPlace
+	19, // 13: millrace.internal.v1.LogExtentsResponse.logs:type_name -> millrace.internal.v1.LogExtent
+	12, // 14: millrace.internal.v1.Groups.Rows:input_type -> millrace.internal.v1.GroupRowsRequest
+	16, // 15: millrace.internal.v1.Groups.Ends:input_type -> millrace.internal.v1.LogExtentsRequest
+	8,  // 16: millrace.internal.v1.Groups.SetOffsets:input_type -> millrace.internal.v1.SetOffsetsRequest
+	10, // 17: millrace.internal.v1.Groups.Consume:input_type -> millrace.internal.v1.ConsumeRequest
+	13, // 18: millrace.internal.v1.Groups.Rows:output_type -> millrace.internal.v1.GroupRowsResponse
+	18, // 19: millrace.internal.v1.Groups.Ends:output_type -> millrace.internal.v1.LogExtentsResponse
+	9,  // 20: millrace.internal.v1.Groups.SetOffsets:output_type -> millrace.internal.v1.SetOffsetsResponse
+	11, // 21: millrace.internal.v1.Groups.Consume:output_type -> millrace.internal.v1.ConsumeResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_groups_proto_init() }
@@ -1501,15 +1644,15 @@ func file_millrace_internal_v1_groups_proto_init() {
 	if File_millrace_internal_v1_groups_proto != nil {
 		return
 	}
-	file_millrace_internal_v1_groups_proto_msgTypes[15].OneofWrappers = []any{}
 	file_millrace_internal_v1_groups_proto_msgTypes[17].OneofWrappers = []any{}
+	file_millrace_internal_v1_groups_proto_msgTypes[19].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_groups_proto_rawDesc), len(file_millrace_internal_v1_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,7 @@ const (
 	Groups_Rows_FullMethodName       = "/millrace.internal.v1.Groups/Rows"
 	Groups_Ends_FullMethodName       = "/millrace.internal.v1.Groups/Ends"
 	Groups_SetOffsets_FullMethodName = "/millrace.internal.v1.Groups/SetOffsets"
+	Groups_Consume_FullMethodName    = "/millrace.internal.v1.Groups/Consume"
 )
 
 // GroupsClient is the client API for Groups service.
@@ -36,6 +37,8 @@ type GroupsClient interface {
 	Ends(ctx context.Context, in *LogExtentsRequest, opts ...grpc.CallOption) (*LogExtentsResponse, error)
 	// SetOffsets commits offsets for a group without members. The caller has checked the privileges.
 	SetOffsets(ctx context.Context, in *SetOffsetsRequest, opts ...grpc.CallOption) (*SetOffsetsResponse, error)
+	// Consume commits and returns offsets for a named consumer of millrace.v1.Log. It creates a missing group, and checks who owns it.
+	Consume(ctx context.Context, in *ConsumeRequest, opts ...grpc.CallOption) (*ConsumeResponse, error)
 }
 
 type groupsClient struct {
@@ -76,6 +79,16 @@ func (c *groupsClient) SetOffsets(ctx context.Context, in *SetOffsetsRequest, op
 	return out, nil
 }
 
+func (c *groupsClient) Consume(ctx context.Context, in *ConsumeRequest, opts ...grpc.CallOption) (*ConsumeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConsumeResponse)
+	err := c.cc.Invoke(ctx, Groups_Consume_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // GroupsServer is the server API for Groups service.
 // All implementations must embed UnimplementedGroupsServer
 // for forward compatibility.
@@ -88,6 +101,8 @@ type GroupsServer interface {
 	Ends(context.Context, *LogExtentsRequest) (*LogExtentsResponse, error)
 	// SetOffsets commits offsets for a group without members. The caller has checked the privileges.
 	SetOffsets(context.Context, *SetOffsetsRequest) (*SetOffsetsResponse, error)
+	// Consume commits and returns offsets for a named consumer of millrace.v1.Log. It creates a missing group, and checks who owns it.
+	Consume(context.Context, *ConsumeRequest) (*ConsumeResponse, error)
 	mustEmbedUnimplementedGroupsServer()
 }
 
@@ -106,6 +121,9 @@ func (UnimplementedGroupsServer) Ends(context.Context, *LogExtentsRequest) (*Log
 }
 func (UnimplementedGroupsServer) SetOffsets(context.Context, *SetOffsetsRequest) (*SetOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetOffsets not implemented")
+}
+func (UnimplementedGroupsServer) Consume(context.Context, *ConsumeRequest) (*ConsumeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Consume not implemented")
 }
 func (UnimplementedGroupsServer) mustEmbedUnimplementedGroupsServer() {}
 func (UnimplementedGroupsServer) testEmbeddedByValue()                {}
@@ -182,6 +200,24 @@ func _Groups_SetOffsets_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Groups_Consume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConsumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(GroupsServer).Consume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Groups_Consume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(GroupsServer).Consume(ctx, req.(*ConsumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Groups_ServiceDesc is the grpc.ServiceDesc for Groups service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +236,10 @@ var Groups_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetOffsets",
 			Handler:    _Groups_SetOffsets_Handler,
+		},
+		{
+			MethodName: "Consume",
+			Handler:    _Groups_Consume_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

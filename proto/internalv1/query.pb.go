@@ -1912,9 +1912,12 @@ type RecordsRequest struct {
 	Newest     uint64                 `protobuf:"varint,7,opt,name=newest,proto3" json:"newest,omitempty"` // at most so many records before the committed end, none before offset; 0: all
 	// If set, the call returns one piece of the records up to this tick as views read them, with transactions at their commit. A last response
 	// without records has the next offset in end_offset.
-	MaxTick       uint64 `protobuf:"varint,8,opt,name=max_tick,json=maxTick,proto3" json:"max_tick,omitempty"`
-	AfterTick     uint64 `protobuf:"varint,9,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"` // with max_tick and offset 0: the piece begins after this tick
-	MaxBytes      uint32 `protobuf:"varint,10,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`   // with max_tick: the piece ends once it has this size
+	MaxTick   uint64 `protobuf:"varint,8,opt,name=max_tick,json=maxTick,proto3" json:"max_tick,omitempty"`
+	AfterTick uint64 `protobuf:"varint,9,opt,name=after_tick,json=afterTick,proto3" json:"after_tick,omitempty"` // with max_tick and offset 0: the piece begins after this tick
+	MaxBytes  uint32 `protobuf:"varint,10,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`   // with max_tick: the piece ends once it has this size
+	// A response without records reports, in base_offset, that the read has passed offsets without records, such as the markers of transactions.
+	Progress      bool `protobuf:"varint,11,opt,name=progress,proto3" json:"progress,omitempty"`
+	FailIfRemoved bool `protobuf:"varint,12,opt,name=fail_if_removed,json=failIfRemoved,proto3" json:"fail_if_removed,omitempty"` // fail instead of skipping the records from offset on that have been removed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2017,6 +2020,20 @@ func (x *RecordsRequest) GetMaxBytes() uint32 {
 		return x.MaxBytes
 	}
 	return 0
+}
+
+func (x *RecordsRequest) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
+}
+
+func (x *RecordsRequest) GetFailIfRemoved() bool {
+	if x != nil {
+		return x.FailIfRemoved
+	}
+	return false
 }
 
 type RecordsResponse struct {
@@ -5384,7 +5401,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x14\n" +
 	"\x05delta\x18\x03 \x01(\fR\x05delta\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\xa2\x02\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\xe6\x02\n" +
 	"\x0eRecordsRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
@@ -5398,7 +5415,9 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
 	"after_tick\x18\t \x01(\x04R\tafterTick\x12\x1b\n" +
 	"\tmax_bytes\x18\n" +
-	" \x01(\rR\bmaxBytes\"\x8b\x02\n" +
+	" \x01(\rR\bmaxBytes\x12\x1a\n" +
+	"\bprogress\x18\v \x01(\bR\bprogress\x12&\n" +
+	"\x0ffail_if_removed\x18\f \x01(\bR\rfailIfRemoved\"\x8b\x02\n" +
 	"\x0fRecordsResponse\x12\x1f\n" +
 	"\vbase_offset\x18\x01 \x01(\x04R\n" +
 	"baseOffset\x12\x14\n" +

@@ -8,6 +8,7 @@ package internalv1
 
 import (
 	v1 "github.com/millrace/millrace/proto/millrace/v1"
+	streamv1 "github.com/millrace/millrace/proto/streamv1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -2920,7 +2921,7 @@ func (x *PartitionConfig) GetForcedEpoch() uint64 {
 
 type StreamDef struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Stream             *v1.Stream             `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	Stream             *streamv1.Stream       `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	CreatedTick        uint64                 `protobuf:"varint,2,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"`
 	Sql                string                 `protobuf:"bytes,3,opt,name=sql,proto3" json:"sql,omitempty"`
 	NextNumber         int64                  `protobuf:"varint,4,opt,name=next_number,json=nextNumber,proto3" json:"next_number,omitempty"`                                                                                                   // of a table with an identity column: all below were given out to nodes
@@ -2981,7 +2982,7 @@ func (*StreamDef) Descriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
-func (x *StreamDef) GetStream() *v1.Stream {
+func (x *StreamDef) GetStream() *streamv1.Stream {
 	if x != nil {
 		return x.Stream
 	}
@@ -5449,7 +5450,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xfd\x14\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a!millrace/internal/v1/stream.proto\x1a\x18millrace/v1/ingest.proto\"\xfd\x14\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -5778,9 +5779,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xe3\v\n" +
-	"\tStreamDef\x12+\n" +
-	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xec\v\n" +
+	"\tStreamDef\x124\n" +
+	"\x06stream\x18\x01 \x01(\v2\x1c.millrace.internal.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
 	"\x03sql\x18\x03 \x01(\tR\x03sql\x12\x1f\n" +
 	"\vnext_number\x18\x04 \x01(\x03R\n" +
@@ -6176,7 +6177,7 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*ErasedRecords)(nil),     // 73: millrace.internal.v1.ErasedRecords
 	(*ErasurePlace)(nil),      // 74: millrace.internal.v1.ErasurePlace
 	(*v1.Check)(nil),          // 75: millrace.v1.Check
-	(*v1.Stream)(nil),         // 76: millrace.v1.Stream
+	(*streamv1.Stream)(nil),   // 76: millrace.internal.v1.Stream
 	(*v1.Column)(nil),         // 77: millrace.v1.Column
 	(*RowPolicy)(nil),         // 78: millrace.internal.v1.RowPolicy
 	(*ChangePolicy)(nil),      // 79: millrace.internal.v1.ChangePolicy
@@ -6232,7 +6233,7 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	59, // 47: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	23, // 48: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 49: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	76, // 50: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	76, // 50: millrace.internal.v1.StreamDef.stream:type_name -> millrace.internal.v1.Stream
 	60, // 51: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	23, // 52: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
 	61, // 53: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
 )
@@ -26,7 +26,7 @@ func CreateFor(name string, records [][]byte) string {
 
 // Fit maps the fields of records to a stream's columns as /ingest does. Records that are not JSON objects stay as they are. widen is the statement that adds
 // the missing columns, or empty. A stream without an overflow column stores records as they come, and Fit then returns its argument.
-func Fit(def *millracev1.Stream, records [][]byte) (fitted [][]byte, widen string) {
+func Fit(def *streamv1.Stream, records [][]byte) (fitted [][]byte, widen string) {
 	t := NewTarget(def)
 	if t.Overflow < 0 {
 		return records, ""
@@ -49,7 +49,7 @@ func Fit(def *millracev1.Stream, records [][]byte) (fitted [][]byte, widen strin
 }
 
 // CreateLike returns CreateLogs or CreateMetrics for a stream that has all the columns which that statement creates, and otherwise "".
-func CreateLike(def *millracev1.Stream) string {
+func CreateLike(def *streamv1.Stream) string {
 	for _, sh := range []*Shape{LogsShape, MetricsShape} {
 		if NewTarget(def).hasColumns(sh) {
 			return CreateStream(def.Name, sh, nil)
@@ -59,7 +59,7 @@ func CreateLike(def *millracev1.Stream) string {
 }
 
 // Undeclared returns the first field of a record that no column of the stream shows, or "".
-func Undeclared(def *millracev1.Stream, value []byte) string {
+func Undeclared(def *streamv1.Stream, value []byte) string {
 	t := NewTarget(def)
 	if r, ok := rowOf(value); ok && t.Overflow < 0 && def.Format != formats.Raw {
 		for _, c := range r.cells {

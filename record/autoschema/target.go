@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -25,7 +25,7 @@ const (
 //
 // A field without a column goes to the overflow column. If there is none, a JSON stream keeps the field in the stored record, and anything else rejects the record.
 type Target struct {
-	Def      *millracev1.Stream
+	Def      *streamv1.Stream
 	Columns  []record.Field
 	byName   map[string]int // columns by their names, and by the field names that have been looked up; -1 if there is none
 	Extra    int            // the index of extraColumn, or -1
@@ -43,7 +43,7 @@ type Target struct {
 }
 
 // NewTarget returns the Target for a stream or table.
-func NewTarget(def *millracev1.Stream) *Target {
+func NewTarget(def *streamv1.Stream) *Target {
 	t := &Target{Def: def, byName: map[string]int{}, Extra: -1, Overflow: -1, holder: make([]int, len(def.Columns)), undeclared: map[string]bool{}}
 	t.order, _ = record.ParseDateOrder(def.Reading.GetDateOrder())
 	for i, c := range def.Columns {

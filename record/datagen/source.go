@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -136,7 +137,7 @@ func Due(micros, rate uint64) uint64 {
 }
 
 // CheckStream tells what is wrong with a stream that has a source: its columns must be the events', by names and types.
-func CheckStream(def *millracev1.Stream) error {
+func CheckStream(def *streamv1.Stream) error {
 	s, err := NewShares(def.Source)
 	if err != nil {
 		return err
@@ -175,7 +176,7 @@ func unknownColumn(name string, known record.Schema) error {
 }
 
 // NewDecoder returns a decoder of a stream's records, be they in its log or made by its source: see record.NewDecoder.
-func NewDecoder(def *millracev1.Stream, columns []string) (*formats.Decoder, error) {
+func NewDecoder(def *streamv1.Stream, columns []string) (*formats.Decoder, error) {
 	if def.Source == nil {
 		return formats.NewDecoder(def, columns)
 	}
@@ -190,7 +191,7 @@ type source struct {
 	g *Nexmark
 }
 
-func newSource(def *millracev1.Stream, names []string) (*source, error) {
+func newSource(def *streamv1.Stream, names []string) (*source, error) {
 	shares, err := NewShares(def.Source)
 	if err != nil {
 		return nil, err
@@ -259,7 +260,7 @@ func (s *source) Times(p ids.PartitionID, from ids.Offset, count int, dst []int6
 type Lines struct{ s *source }
 
 // NewLines returns the lines of a stream with a source.
-func NewLines(def *millracev1.Stream) (*Lines, error) {
+func NewLines(def *streamv1.Stream) (*Lines, error) {
 	names := make([]string, len(def.Columns))
 	for i, c := range def.Columns {
 		names[i] = c.Name

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -61,9 +62,9 @@ func TestShares(t *testing.T) {
 	}
 }
 
-func testStream(kind string) *millracev1.Stream {
+func testStream(kind string) *streamv1.Stream {
 	k, _ := ParseKind(kind)
-	def := &millracev1.Stream{
+	def := &streamv1.Stream{
 		Name: "s", Format: formats.JSON, WatermarkColumn: TimeColumn, WatermarkDelayUs: 4_000_000,
 		Source: &millracev1.Source{Generator: NexmarkName, Kind: kind, Events: 2777, EventRate: 3000, Partitions: 3},
 	}
@@ -109,7 +110,7 @@ func TestSource(t *testing.T) {
 }
 
 // decode reads the records of a partition, in batches that end at cuts, from its source and as lines.
-func decode(t *testing.T, def, plain *millracev1.Stream, columns []string, lines *Lines, p ids.PartitionID, cuts []int) (made, want *record.Delta) {
+func decode(t *testing.T, def, plain *streamv1.Stream, columns []string, lines *Lines, p ids.PartitionID, cuts []int) (made, want *record.Delta) {
 	t.Helper()
 	a, err := NewDecoder(def, columns)
 	if err != nil {
@@ -161,20 +162,20 @@ func compare(t *testing.T, what string, made, want *record.Delta) {
 
 func TestCheckStream(t *testing.T) {
 	for _, x := range []struct {
-		change func(*millracev1.Stream)
+		change func(*streamv1.Stream)
 		want   string
 	}{
-		{func(*millracev1.Stream) {}, ""},
-		{func(s *millracev1.Stream) { s.Columns = s.Columns[:1]; s.WatermarkColumn = "" }, ""},
-		{func(s *millracev1.Stream) { s.Columns[0].Name = "city" }, `no column "city"`},
-		{func(s *millracev1.Stream) { s.Columns[0].Type = "text" }, "is of type bigint, not text"},
-		{func(s *millracev1.Stream) { s.Key = "auction" }, "cannot have a key"},
-		{func(s *millracev1.Stream) { s.Format = "csv" }, "must have format json"},
-		{func(s *millracev1.Stream) { s.WatermarkColumn = "price" }, "WATERMARK"},
-		{func(s *millracev1.Stream) { s.Source.Kind = "bids" }, `kind "bids"`},
-		{func(s *millracev1.Stream) { s.Source.EventRate = 0 }, "event_rate 0"},
-		{func(s *millracev1.Stream) { s.Source.Events = 1 << 60 }, "use at most"},
-		{func(s *millracev1.Stream) { s.Source.Generator = "tpch" }, "use nexmark"},
+		{func(*streamv1.Stream) {}, ""},
+		{func(s *streamv1.Stream) { s.Columns = s.Columns[:1]; s.WatermarkColumn = "" }, ""},
+		{func(s *streamv1.Stream) { s.Columns[0].Name = "city" }, `no column "city"`},
+		{func(s *streamv1.Stream) { s.Columns[0].Type = "text" }, "is of type bigint, not text"},
+		{func(s *streamv1.Stream) { s.Key = "auction" }, "cannot have a key"},
+		{func(s *streamv1.Stream) { s.Format = "csv" }, "must have format json"},
+		{func(s *streamv1.Stream) { s.WatermarkColumn = "price" }, "WATERMARK"},
+		{func(s *streamv1.Stream) { s.Source.Kind = "bids" }, `kind "bids"`},
+		{func(s *streamv1.Stream) { s.Source.EventRate = 0 }, "event_rate 0"},
+		{func(s *streamv1.Stream) { s.Source.Events = 1 << 60 }, "use at most"},
+		{func(s *streamv1.Stream) { s.Source.Generator = "tpch" }, "use nexmark"},
 	} {
 		def := testStream("bid")
 		x.change(def)

@@ -3,13 +3,13 @@ package datagen
 import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
 // ToRecordBatch returns what a Kafka client gets for a batch of our own clients, or for one that a source makes: its events are JSON objects.
 // See record.ToRecordBatch.
-func ToRecordBatch(def *millracev1.Stream, raw []byte, m formats.Meta) ([]byte, error) {
+func ToRecordBatch(def *streamv1.Stream, raw []byte, m formats.Meta) ([]byte, error) {
 	if def.Source == nil {
 		return formats.ToRecordBatch(def, raw, m)
 	}

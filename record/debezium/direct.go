@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -18,7 +18,7 @@ var markers = [][]byte{
 }
 
 // ForTable returns a converter for a table's definition, which CREATE and ALTER have validated.
-func ForTable(table *millracev1.Stream) *Converter {
+func ForTable(table *streamv1.Stream) *Converter {
 	c := &Converter{Key: table.PrimaryKey}
 	c.Unit, _ = record.ParseTimeUnit(table.Reading.GetTimeUnit())
 	for _, column := range table.Columns {

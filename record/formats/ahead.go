@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -25,7 +25,7 @@ type ahead struct {
 // clockSlack is how far the watermark may be ahead of an arrival, in microseconds: ticks are a little behind the clocks.
 const clockSlack = record.MicrosPerSecond
 
-func aheadOf(s *millracev1.Stream) ahead {
+func aheadOf(s *streamv1.Stream) ahead {
 	return ahead{dead: s.MaxAheadUs, marks: s.MaxAheadUs, rules: timeRulesOf(s)}
 }
 

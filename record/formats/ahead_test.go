@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -16,8 +17,8 @@ const (
 	now = 1748736000 * second
 )
 
-func gauges(maxAhead int64) *millracev1.Stream {
-	return &millracev1.Stream{
+func gauges(maxAhead int64) *streamv1.Stream {
+	return &streamv1.Stream{
 		Name: "gauges", Format: JSON, WatermarkColumn: "at", WatermarkDelayUs: second, MaxAheadUs: maxAhead,
 		Columns: []*millracev1.Column{{Name: "at", Type: "timestamptz"}},
 	}
@@ -100,7 +101,7 @@ func TestMaxAheadOfSchema(t *testing.T) {
 	}
 	wrong := 2147483647 * second
 	for _, c := range []struct {
-		reader  *millracev1.Stream
+		reader  *streamv1.Stream
 		highest int64
 	}{{SchemaAsOf(def, 499), wrong}, {SchemaAsOf(def, 500), now}} {
 		d, err := NewDecoder(c.reader, []string{"at"})

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/avro"
 )
 
@@ -59,19 +60,19 @@ func AvroPending(stream string, id uint32) error {
 }
 
 // UsesRegistry reports whether the records of a stream name schemas of the cluster's registry.
-func UsesRegistry(s *millracev1.Stream) bool {
+func UsesRegistry(s *streamv1.Stream) bool {
 	return s.Format == Avro || s.Format == Protobuf && s.Reading.GetProtobufRegistry()
 }
 
 // pinnedSchemas is what one decoder knows of a stream's pinned schemas.
 type pinnedSchemas struct {
-	stream  *millracev1.Stream
+	stream  *streamv1.Stream
 	current *millracev1.Avro // the stream's, or newer ones
 	tick    ids.Tick         // of the current record; 0: it is about to be appended
 }
 
 // pinsOf returns nil unless the stream UsesRegistry.
-func pinsOf(s *millracev1.Stream) *pinnedSchemas {
+func pinsOf(s *streamv1.Stream) *pinnedSchemas {
 	if !UsesRegistry(s) {
 		return nil
 	}

@@ -9,18 +9,19 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
-func avroStream(schema string, columns ...*millracev1.Column) *millracev1.Stream {
-	s := &millracev1.Stream{Name: "s", Format: Avro, Columns: columns, Reading: record.NewestReading(),
+func avroStream(schema string, columns ...*millracev1.Column) *streamv1.Stream {
+	s := &streamv1.Stream{Name: "s", Format: Avro, Columns: columns, Reading: record.NewestReading(),
 		Avro: &millracev1.Avro{Schemas: []*millracev1.AvroSchema{{Id: 1, Text: schema}}}}
 	s.Reading.AvroWriter = 1
 	return s
 }
 
 // readAvro returns the first column of a record as text, or "dead".
-func readAvro(t *testing.T, s *millracev1.Stream, value []byte, tick ids.Tick) (string, error) {
+func readAvro(t *testing.T, s *streamv1.Stream, value []byte, tick ids.Tick) (string, error) {
 	t.Helper()
 	d, err := NewDecoder(s, []string{s.Columns[0].Name})
 	if err != nil {

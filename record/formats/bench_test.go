@@ -16,13 +16,14 @@ import (
 
 	"github.com/millrace/millrace/internal/prototest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // stream returns a definition with columns "name type", "name type", ...
-func stream(format string, columns ...string) *millracev1.Stream {
-	s := &millracev1.Stream{Name: "s", Format: format}
+func stream(format string, columns ...string) *streamv1.Stream {
+	s := &streamv1.Stream{Name: "s", Format: format}
 	for _, c := range columns {
 		name, typ, _ := strings.Cut(c, " ")
 		s.Columns = append(s.Columns, &millracev1.Column{Name: name, Type: typ})
@@ -56,7 +57,7 @@ func payload(n int, record func(int) []byte) ([]byte, int) {
 	return b.Payload(), bytes
 }
 
-func benchDecode(b *testing.B, s *millracev1.Stream, value func(int) []byte, columns ...string) {
+func benchDecode(b *testing.B, s *streamv1.Stream, value func(int) []byte, columns ...string) {
 	const n = 1000
 	raw, size := payload(n, value)
 	s.Reading = record.NewestReading()

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -95,7 +95,7 @@ func isText(b []byte) bool {
 
 // AddRow appends a record without a key, whose value an Encoder of the table has written. It must never be given a client's bytes, which could pose as
 // a binary row. Errors: Corrupted, for a value from elsewhere.
-func (b *BatchBuilder) AddRow(table *millracev1.Stream, value []byte) error {
+func (b *BatchBuilder) AddRow(table *streamv1.Stream, value []byte) error {
 	size := layoutSize(value)
 	if size == 0 || table.Format != JSON { // a record of another format may begin with any byte
 		b.Add(nil, false, value)

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/version"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -102,8 +103,8 @@ func (notSeven) Check(row *record.Delta) error {
 }
 
 // decodeAll describes everything that a decoder makes of a batch of schema 0. It prints the columns' memory, so that -0 differs from 0.
-func decodeAll(t testing.TB, s *millracev1.Stream, columns []string, raw []byte, m Meta) (string, error) {
-	d, err := NewCheckedDecoder(s, append(slices.Clone(columns), "_offset", "_key"), func(*millracev1.Stream) ([]Check, error) { return []Check{notSeven{}}, nil })
+func decodeAll(t testing.TB, s *streamv1.Stream, columns []string, raw []byte, m Meta) (string, error) {
+	d, err := NewCheckedDecoder(s, append(slices.Clone(columns), "_offset", "_key"), func(*streamv1.Stream) ([]Check, error) { return []Check{notSeven{}}, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +119,7 @@ func decodeAll(t testing.TB, s *millracev1.Stream, columns []string, raw []byte,
 	return text.String(), err
 }
 
-func columnNames(s *millracev1.Stream) (names []string) {
+func columnNames(s *streamv1.Stream) (names []string) {
 	for _, c := range s.Columns {
 		names = append(names, c.Name)
 	}
@@ -126,7 +127,7 @@ func columnNames(s *millracev1.Stream) (names []string) {
 }
 
 // randomTable has a key and the given columns, under one of the parsing rules.
-func randomTable(random *rand.Rand, samples []columnSample) *millracev1.Stream {
+func randomTable(random *rand.Rand, samples []columnSample) *streamv1.Stream {
 	s := stream(JSON, "id bigint")
 	s.PrimaryKey = []string{"id"}
 	s.Reading = []*millracev1.Reading{nil, {Version: record.ReadingLenient, TimeUnit: "ms", DateOrder: "dmy"}, {Version: record.ReadingLenient, AllValues: true}}[random.IntN(3)]
@@ -138,7 +139,7 @@ func randomTable(random *rand.Rand, samples []columnSample) *millracev1.Stream {
 }
 
 // bothBatches encodes the same random rows and tombstones as a statement does, and as JSON alone.
-func bothBatches(t testing.TB, random *rand.Rand, s *millracev1.Stream, samples []columnSample) (binary, json []byte, binaryRows int) {
+func bothBatches(t testing.TB, random *rand.Rand, s *streamv1.Stream, samples []columnSample) (binary, json []byte, binaryRows int) {
 	e, err := NewEncoder(s)
 	if err != nil {
 		t.Fatal(err)
@@ -186,7 +187,7 @@ func bothBatches(t testing.TB, random *rand.Rand, s *millracev1.Stream, samples 
 }
 
 // readersOf returns the table itself, the table after ALTER, and streams over its log.
-func readersOf(t testing.TB, s *millracev1.Stream) []*millracev1.Stream {
+func readersOf(t testing.TB, s *streamv1.Stream) []*streamv1.Stream {
 	altered, err := NewSchema(s, func(next *millracev1.Schema) error {
 		fill := "5"
 		next.Columns = append(slices.Delete(next.Columns, 1, 2), &millracev1.Column{Name: s.Columns[1].Name, Type: "bigint", Fill: &fill})
@@ -200,7 +201,7 @@ func readersOf(t testing.TB, s *millracev1.Stream) []*millracev1.Stream {
 	retyped.PrimaryKey, retyped.Reading = s.PrimaryKey, s.Reading
 	over, asBytes := stream(JSON, s.Columns[1].Name+" jsonb", "id numeric"), stream(Raw, "value bytea")
 	over.Log, asBytes.Log = 1, 1
-	return []*millracev1.Stream{s, altered, retyped, over, asBytes}
+	return []*streamv1.Stream{s, altered, retyped, over, asBytes}
 }
 
 // Every reader gets from binary rows what it gets from the JSON that the same statement would have written.
@@ -245,7 +246,7 @@ func TestBinaryRowsEqualJSON(t *testing.T) {
 	}
 }
 
-func oneBinaryRow(t *testing.T, columns ...string) (s *millracev1.Stream, value []byte) {
+func oneBinaryRow(t *testing.T, columns ...string) (s *streamv1.Stream, value []byte) {
 	s = stream(JSON, columns...)
 	s.PrimaryKey = []string{s.Columns[0].Name}
 	e, err := NewEncoder(s)

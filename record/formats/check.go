@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -17,7 +17,7 @@ type Check interface {
 }
 
 // Checks compiles the constraints of a table.
-type Checks func(*millracev1.Stream) ([]Check, error)
+type Checks func(*streamv1.Stream) ([]Check, error)
 
 // rowCheck is a Check with what it needs of a record.
 type rowCheck struct {
@@ -26,7 +26,7 @@ type rowCheck struct {
 }
 
 // newRowChecks marks the columns that the checks are about as needed.
-func newRowChecks(s *millracev1.Stream, cols []declared, checks Checks) ([]rowCheck, error) {
+func newRowChecks(s *streamv1.Stream, cols []declared, checks Checks) ([]rowCheck, error) {
 	if checks == nil {
 		return nil, nil
 	}
@@ -52,7 +52,7 @@ type operands struct {
 }
 
 // newOperands marks the named columns as needed.
-func newOperands(s *millracev1.Stream, cols []declared, names []string) (o operands, err error) {
+func newOperands(s *streamv1.Stream, cols []declared, names []string) (o operands, err error) {
 	var schema record.Schema
 	for _, name := range names {
 		i := slices.IndexFunc(cols, func(c declared) bool { return c.Name == name })

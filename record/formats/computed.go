@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -24,12 +25,12 @@ type Computation interface {
 type Computes func(*millracev1.Column) (Computation, error)
 
 // ComputedColumn returns the index of the column that is computed on decoding, or -1.
-func ComputedColumn(s *millracev1.Stream) int {
+func ComputedColumn(s *streamv1.Stream) int {
 	return slices.IndexFunc(s.Columns, func(c *millracev1.Column) bool { return c.Computed != nil })
 }
 
 // Stored returns the definition of the records as producers write them: without the computed column. It may be s itself.
-func Stored(s *millracev1.Stream) *millracev1.Stream {
+func Stored(s *streamv1.Stream) *streamv1.Stream {
 	at := ComputedColumn(s)
 	if at < 0 {
 		return s
@@ -40,7 +41,7 @@ func Stored(s *millracev1.Stream) *millracev1.Stream {
 }
 
 // NewComputingDecoder is NewDecoder for a stream with a computed column. To other decoders that column is NULL.
-func NewComputingDecoder(s *millracev1.Stream, columns []string, computes Computes) (*Decoder, error) {
+func NewComputingDecoder(s *streamv1.Stream, columns []string, computes Computes) (*Decoder, error) {
 	return newDecoder(s, columns, schemas{stream: s, computes: computes})
 }
 
@@ -54,7 +55,7 @@ type computedTime struct {
 }
 
 // newComputedTime marks the columns that the expression reads as needed. It returns nil if the stream has no computed column.
-func newComputedTime(s *millracev1.Stream, cols []declared, computes Computes) (c *computedTime, err error) {
+func newComputedTime(s *streamv1.Stream, cols []declared, computes Computes) (c *computedTime, err error) {
 	at := ComputedColumn(s)
 	if at < 0 {
 		return nil, nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -49,7 +50,7 @@ func SameValues(a, b *millracev1.Column) bool {
 }
 
 // conversionOf returns nil if two versions of a column have the same type.
-func conversionOf(s *millracev1.Stream, from, to *millracev1.Column, narrows bool) *Conversion {
+func conversionOf(s *streamv1.Stream, from, to *millracev1.Column, narrows bool) *Conversion {
 	if SameValues(from, to) {
 		return nil
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -137,16 +137,16 @@ const TimestampColumn = "_timestamp"
 // NewDecoder returns a decoder of s's records that makes the named columns, declared or hidden (_partition, _offset,
 // _tick, _time, _key, _watermark, _timestamp, _headers, _arrival, and a table's _deleted), in that order. A definition that can't be, such as a protobuf message without a
 // field for a column, is fault.Invalid.
-func NewDecoder(s *millracev1.Stream, columns []string) (*Decoder, error) {
+func NewDecoder(s *streamv1.Stream, columns []string) (*Decoder, error) {
 	return NewCheckedDecoder(s, columns, nil)
 }
 
 // NewCheckedDecoder is NewDecoder for a table whose rows have to pass checks.
-func NewCheckedDecoder(s *millracev1.Stream, columns []string, checks Checks) (*Decoder, error) {
+func NewCheckedDecoder(s *streamv1.Stream, columns []string, checks Checks) (*Decoder, error) {
 	return newDecoder(s, columns, schemas{stream: s, checks: checks})
 }
 
-func newDecoder(s *millracev1.Stream, columns []string, others schemas) (*Decoder, error) {
+func newDecoder(s *streamv1.Stream, columns []string, others schemas) (*Decoder, error) {
 	cols, err := declaredColumns(s)
 	if err != nil {
 		return nil, err
@@ -221,7 +221,7 @@ func newDecoder(s *millracev1.Stream, columns []string, others schemas) (*Decode
 }
 
 // declaredColumns returns the stream's columns with their types.
-func declaredColumns(s *millracev1.Stream) ([]declared, error) {
+func declaredColumns(s *streamv1.Stream) ([]declared, error) {
 	cols := make([]declared, 0, len(s.Columns))
 	seen := make(map[string]bool, len(s.Columns))
 	for _, c := range s.Columns {
@@ -255,7 +255,7 @@ const (
 	Raw      = "raw"
 )
 
-func newFormat(s *millracev1.Stream, cols []declared) (recordFormat, error) {
+func newFormat(s *streamv1.Stream, cols []declared) (recordFormat, error) {
 	r, err := record.ReadingOf(s)
 	if err != nil {
 		return nil, err
@@ -275,7 +275,7 @@ func newFormat(s *millracev1.Stream, cols []declared) (recordFormat, error) {
 	return nil, unknownFormat(s)
 }
 
-func unknownFormat(s *millracev1.Stream) error {
+func unknownFormat(s *streamv1.Stream) error {
 	return fault.New(fault.Invalid, "stream %q: unknown format %q; it must be json, csv, avro, protobuf or raw", s.Name, s.Format)
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/avro"
 )
@@ -35,7 +36,7 @@ type avroWriter struct {
 	pinned  *millracev1.AvroSchema
 }
 
-func newAvroFormat(s *millracev1.Stream, cols []declared, r *record.Reading) (recordFormat, error) {
+func newAvroFormat(s *streamv1.Stream, cols []declared, r *record.Reading) (recordFormat, error) {
 	if r == nil {
 		return nil, fault.New(fault.Invalid, "stream %q: format avro needs reading = %d or higher", s.Name, record.ReadingLenient)
 	}

@@ -20,13 +20,14 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/prototest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // readOne reads one record with all declared columns wanted, and again with all only checked: both must agree on
 // whether it is dead.
-func readOne(t *testing.T, s *millracev1.Stream, input []byte) ([]record.Value, error) {
+func readOne(t *testing.T, s *streamv1.Stream, input []byte) ([]record.Value, error) {
 	t.Helper()
 	before := bytes.Clone(input)
 	var values [2][]record.Value

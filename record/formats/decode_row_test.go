@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/prototest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -43,7 +44,7 @@ func TestRowJSON(t *testing.T) {
 func TestRowProtobuf(t *testing.T) {
 	set := prototest.Compile(t, `syntax = "proto3"; package test; message M { Inner r = 1; string s = 2; } message Inner { int64 a = 1; }`)
 	for name, fits := range map[string]bool{"r": true, "s": false} {
-		s := &millracev1.Stream{Name: "s", Format: Protobuf, DescriptorSet: set, Message: "test.M",
+		s := &streamv1.Stream{Name: "s", Format: Protobuf, DescriptorSet: set, Message: "test.M",
 			Columns: []*millracev1.Column{{Name: name, Type: "record", Declared: "struct<a bigint>"}}}
 		if _, err := NewDecoder(s, nil); (err == nil) != fits || !fits && !strings.Contains(err.Error(), "does not match field test.M.s") {
 			t.Errorf("column %s: %v", name, err)

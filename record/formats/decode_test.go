@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/prototest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -37,7 +38,7 @@ func TestDecode(t *testing.T) {
 
 type decodeFile struct {
 	set []byte
-	s   *millracev1.Stream
+	s   *streamv1.Stream
 }
 
 func (f *decodeFile) run(t *testing.T, d *datadriven.TestData) string {
@@ -75,8 +76,8 @@ func (f *decodeFile) run(t *testing.T, d *datadriven.TestData) string {
 	return ""
 }
 
-func (f *decodeFile) stream(d *datadriven.TestData) *millracev1.Stream {
-	s := &millracev1.Stream{Name: "s", DescriptorSet: f.set}
+func (f *decodeFile) stream(d *datadriven.TestData) *streamv1.Stream {
+	s := &streamv1.Stream{Name: "s", DescriptorSet: f.set}
 	for _, a := range d.CmdArgs {
 		switch a.Key {
 		case "format":
@@ -250,7 +251,7 @@ type testMessage struct {
 	types *dynamicpb.Types
 }
 
-func newTestMessage(s *millracev1.Stream) (m testMessage, err error) {
+func newTestMessage(s *streamv1.Stream) (m testMessage, err error) {
 	var set descriptorpb.FileDescriptorSet
 	if err := proto.Unmarshal(s.DescriptorSet, &set); err != nil {
 		return m, err

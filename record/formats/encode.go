@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/protobuf"
 )
@@ -32,7 +32,7 @@ type Encoder struct {
 }
 
 // NewEncoder returns an encoder for s. An invalid definition is fault.Invalid.
-func NewEncoder(s *millracev1.Stream) (*Encoder, error) {
+func NewEncoder(s *streamv1.Stream) (*Encoder, error) {
 	cols, err := declaredColumns(s)
 	if err != nil {
 		return nil, err

@@ -11,14 +11,14 @@ import (
 
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/avro"
 )
 
 // avroEncoder writes rows with the stream's pinned writer schema, in the form that the registry's deserializers read.
 type avroEncoder struct {
-	stream *millracev1.Stream
+	stream *streamv1.Stream
 	cols   []declared
 	id     uint32
 	schema *avro.Type
@@ -27,7 +27,7 @@ type avroEncoder struct {
 	extract func([]byte) ([]byte, bool)
 }
 
-func newAvroEncoder(s *millracev1.Stream, cols []declared) (e *avroEncoder, err error) {
+func newAvroEncoder(s *streamv1.Stream, cols []declared) (e *avroEncoder, err error) {
 	e = &avroEncoder{stream: s, cols: cols, id: s.Reading.GetAvroWriter()}
 	if e.schema, err = parsePinned(s.Avro, e.id); err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func avroValue(f record.Field, v record.Value) any {
 }
 
 // AvroSchemaOf returns an Avro schema for a stream's columns. Every field is nullable. A name that Avro does not allow becomes an alias.
-func AvroSchemaOf(s *millracev1.Stream) (string, error) {
+func AvroSchemaOf(s *streamv1.Stream) (string, error) {
 	cols, err := declaredColumns(Stored(s))
 	if err != nil {
 		return "", err

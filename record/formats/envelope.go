@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/jsonscan"
 )
 
@@ -27,7 +28,7 @@ type Envelope struct {
 }
 
 // NewEnvelope returns the Envelope for a stream's records.
-func NewEnvelope(s *millracev1.Stream) *Envelope {
+func NewEnvelope(s *streamv1.Stream) *Envelope {
 	return &Envelope{format: s.Format, legacy: s.Format == Protobuf && !s.Reading.GetProtobufDefaults(), whole: slices.ContainsFunc(s.Columns, func(c *millracev1.Column) bool { return c.Name == "schema" || c.Name == "payload" })}
 }
 

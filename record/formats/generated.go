@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -31,7 +31,7 @@ type generated struct {
 
 // NewGeneratedDecoder is NewDecoder for a stream with a source; generator returns one for declared columns, of which only those
 // that are asked for are made.
-func NewGeneratedDecoder(s *millracev1.Stream, columns []string, generator func(names []string) (Generator, error)) (*Decoder, error) {
+func NewGeneratedDecoder(s *streamv1.Stream, columns []string, generator func(names []string) (Generator, error)) (*Decoder, error) {
 	d, err := NewDecoder(s, columns)
 	if err != nil {
 		return nil, err

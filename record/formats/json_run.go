@@ -30,11 +30,12 @@ type jsonRun struct {
 
 // runRecord is what the decoder needs of a record after its iterator has moved on.
 type runRecord struct {
-	key, value []byte
-	hasKey     bool
-	offset     ids.Offset
-	timestamp  int64 // as in recordbatch.Record
-	headers    recordbatch.Headers
+	key, value     []byte
+	hasKey         bool
+	offset         ids.Offset
+	timestamp      int64 // as in recordbatch.Record
+	headers        recordbatch.Headers
+	encodedHeaders []byte // of a native record
 }
 
 const (
@@ -87,7 +88,7 @@ func (r *jsonRun) add(it *Iter, offset ids.Offset) {
 		return
 	}
 	rec := &r.records[r.n]
-	rec.key, rec.hasKey, rec.value, rec.offset = it.key, it.hasKey, it.value, offset
+	rec.key, rec.hasKey, rec.value, rec.encodedHeaders, rec.offset = it.key, it.hasKey, it.value, it.headers, offset
 	if it.kafka != nil {
 		rec.timestamp, rec.headers = it.kafka.Timestamp, it.kafka.Headers
 	} else {
@@ -100,7 +101,8 @@ func (r *jsonRun) add(it *Iter, offset ids.Offset) {
 
 // restore makes it, which has a Kafka record, describe the record.
 func (rec *runRecord) restore(it *Iter) {
-	it.key, it.hasKey, it.value, it.kafka.Timestamp, it.kafka.Headers = rec.key, rec.hasKey, rec.value, rec.timestamp, rec.headers
+	it.key, it.hasKey, it.value, it.headers = rec.key, rec.hasKey, rec.value, rec.encodedHeaders
+	it.kafka.Timestamp, it.kafka.Headers = rec.timestamp, rec.headers
 }
 
 // flush appends the deferred records to the output. r may be nil.
@@ -217,7 +219,7 @@ func (r *jsonRun) appendHidden(c *record.Column, h hiddenColumn, it *Iter) {
 			c.AppendInt(int64(r.records[i].offset))
 		case i > 0 && (h == hiddenTick || h == hiddenTime || h == hiddenArrival): // the same for the whole batch
 			c.AppendInt(c.Ints[c.N-1])
-		case h == hiddenHeaders && r.records[i].headers.Len() == 0, h == hiddenKey && d.key < 0 && !r.records[i].hasKey:
+		case h == hiddenHeaders && r.records[i].headers.Len() == 0 && r.records[i].encodedHeaders == nil, h == hiddenKey && d.key < 0 && !r.records[i].hasKey:
 			c.AppendNull()
 		case h == hiddenWatermark: // depends on the records before this one
 			d.appendWatermark(c, r.m.Tick)

@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -106,12 +106,13 @@ type headerWriter struct {
 }
 
 func (w *headerWriter) append(c *record.Column, it *Iter) {
-	if it.kafka == nil || it.kafka.Headers.Len() == 0 {
+	headers := it.Headers()
+	if headers.Len() == 0 {
 		c.AppendNull()
 		return
 	}
 	w.doc = append(w.doc[:0], '{')
-	for name, value := range it.kafka.Headers.All() {
+	for name, value := range headers.All() {
 		if len(w.doc) > 1 {
 			w.doc = append(w.doc, ',')
 		}
@@ -141,7 +142,7 @@ func (w *headerWriter) str(dst, s []byte) []byte {
 }
 
 // TopicPartition returns the number of the stream's partition that a cluster partition stores. It agrees with ring.Topic.Partition.
-func TopicPartition(s *millracev1.Stream, p ids.PartitionID) ids.PartitionID {
+func TopicPartition(s *streamv1.Stream, p ids.PartitionID) ids.PartitionID {
 	t := s.GetTopic()
 	if t.GetClusterPartitions() == 0 {
 		return p

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/prototest"
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -51,7 +52,7 @@ func TestDecodeKafka(t *testing.T) {
 
 	for _, c := range []struct {
 		name    string
-		s       *millracev1.Stream
+		s       *streamv1.Stream
 		columns string
 		records []recordbatch.Record
 		want    string
@@ -197,7 +198,7 @@ func TestToRecordBatch(t *testing.T) {
 	csv.Key, csv.PrimaryKey = "k", []string{"k"}
 	for _, c := range []struct {
 		name string
-		s    *millracev1.Stream
+		s    *streamv1.Stream
 		want []string // null, or the value
 		key  string   // of the third record, which was sent without
 	}{

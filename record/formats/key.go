@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -14,7 +14,7 @@ import (
 // NULL or not of its type, or the record is malformed or has no value; such records spread like those without a key.
 // Other columns are not checked.
 // The key is valid until the next call; the function is not for concurrent use.
-func NewKeyExtractor(s *millracev1.Stream) (func(value []byte) (key []byte, ok bool), error) {
+func NewKeyExtractor(s *streamv1.Stream) (func(value []byte) (key []byte, ok bool), error) {
 	cols, err := declaredColumns(Stored(s))
 	if err != nil {
 		return nil, err

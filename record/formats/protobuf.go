@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/protobuf"
 )
@@ -37,14 +38,14 @@ type protobufWriter struct {
 }
 
 // MessageOf returns the message type of a stream with the format protobuf.
-func MessageOf(s *millracev1.Stream) (*protobuf.Message, error) {
+func MessageOf(s *streamv1.Stream) (*protobuf.Message, error) {
 	if s.Message == "" || len(s.DescriptorSet) == 0 {
 		return nil, fault.New(fault.Invalid, "stream %q: format protobuf needs a descriptor set and the full name of a message in it", s.Name)
 	}
 	return protobuf.Load(s.DescriptorSet, s.Message)
 }
 
-func newProtobufFormat(s *millracev1.Stream, cols []declared, r *record.Reading) (_ recordFormat, err error) {
+func newProtobufFormat(s *streamv1.Stream, cols []declared, r *record.Reading) (_ recordFormat, err error) {
 	f := &protobufFormat{reading: r, legacy: !s.Reading.GetProtobufDefaults(), pins: pinsOf(s), writers: map[string]*protobufWriter{}}
 	if f.message, err = MessageOf(s); err != nil {
 		return nil, err

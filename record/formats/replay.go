@@ -5,13 +5,14 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
 // These methods let a reader use columns that were decoded earlier, and get the same rows as from Decode.
 
 // Stream returns the definition that the decoder was made for.
-func (d *Decoder) Stream() *millracev1.Stream { return d.others.stream }
+func (d *Decoder) Stream() *streamv1.Stream { return d.others.stream }
 
 // Source says where an output column of a decoder comes from in records with some schema.
 type Source struct {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -16,7 +17,7 @@ import (
 // known in all schemas.
 
 // NewSchema returns a copy of s with a new schema version, which edit derives from the current one. A column with number 0 is new.
-func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*millracev1.Stream, error) {
+func NewSchema(s *streamv1.Stream, edit func(*millracev1.Schema) error) (*streamv1.Stream, error) {
 	out := proto.CloneOf(s)
 	if len(out.Schemas) == 0 {
 		for i, c := range out.Columns {
@@ -53,7 +54,7 @@ func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*mill
 }
 
 // SchemaAt returns s with the columns of one of its schemas. It may be s itself.
-func SchemaAt(s *millracev1.Stream, schema uint32) *millracev1.Stream {
+func SchemaAt(s *streamv1.Stream, schema uint32) *streamv1.Stream {
 	if schema == s.Schema || int(schema) >= len(s.Schemas) {
 		return s
 	}
@@ -70,7 +71,7 @@ func SchemaAt(s *millracev1.Stream, schema uint32) *millracev1.Stream {
 }
 
 // SchemaAsOf returns s as a view that began at a tick reads it, whatever ALTER has changed since.
-func SchemaAsOf(s *millracev1.Stream, tick uint64) *millracev1.Stream {
+func SchemaAsOf(s *streamv1.Stream, tick uint64) *streamv1.Stream {
 	for i, then := range s.Schemas {
 		if i > 0 && then.CreatedTick > tick {
 			return SchemaAt(s, uint32(i-1))
@@ -80,12 +81,12 @@ func SchemaAsOf(s *millracev1.Stream, tick uint64) *millracev1.Stream {
 }
 
 // addedColumn tells whether ALTER has added a column, so that records may lack it.
-func addedColumn(s *millracev1.Stream, c *millracev1.Column) bool {
+func addedColumn(s *streamv1.Stream, c *millracev1.Column) bool {
 	return len(s.Schemas) > 0 && int(c.Number) > len(s.Schemas[0].Columns)
 }
 
 // fillOf returns what a column is in records that lack it, if it was added; nil: they all have it.
-func fillOf(s *millracev1.Stream, c *millracev1.Column, t record.Type) (*record.Value, error) {
+func fillOf(s *streamv1.Stream, c *millracev1.Column, t record.Type) (*record.Value, error) {
 	switch {
 	case !addedColumn(s, c):
 		return nil, nil
@@ -99,7 +100,7 @@ func fillOf(s *millracev1.Stream, c *millracev1.Column, t record.Type) (*record.
 
 // schemas reads records by other schemas than the decoder's own.
 type schemas struct {
-	stream   *millracev1.Stream
+	stream   *streamv1.Stream
 	checks   Checks
 	computes Computes
 	others   map[uint32]*otherSchema

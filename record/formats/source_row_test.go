@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/sourcerow"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -32,7 +32,7 @@ func (c *columnSample) sourceValue(random *rand.Rand) []byte {
 }
 
 // bothSourceBatches encodes the same random rows, tombstones and dead letters as a source does, and as JSON alone.
-func bothSourceBatches(t *testing.T, random *rand.Rand, s *millracev1.Stream, samples []columnSample) (binary, json []byte, direct int) {
+func bothSourceBatches(t *testing.T, random *rand.Rand, s *streamv1.Stream, samples []columnSample) (binary, json []byte, direct int) {
 	var columns []sourcerow.Column
 	for _, c := range s.Columns {
 		columns = append(columns, sourcerow.Column{Name: record.AppendJSONString(nil, []byte(c.Name)), Kind: sourceKindOf[c.Type]})

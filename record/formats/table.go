@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/jsonscan"
 )
@@ -15,10 +16,10 @@ import (
 const deletedField = "_deleted"
 
 // HasKey reports whether the key of a stream's records is taken from their columns.
-func HasKey(s *millracev1.Stream) bool { return s.GetKey() != "" || len(s.GetPrimaryKey()) > 0 }
+func HasKey(s *streamv1.Stream) bool { return s.GetKey() != "" || len(s.GetPrimaryKey()) > 0 }
 
 // keyColumns are the columns that make the key of s's records.
-func keyColumns(s *millracev1.Stream) []string {
+func keyColumns(s *streamv1.Stream) []string {
 	if len(s.PrimaryKey) > 0 {
 		return s.PrimaryKey
 	}
@@ -43,7 +44,7 @@ type tableKey struct {
 }
 
 // newTableKey marks the columns of the primary key as needed.
-func newTableKey(s *millracev1.Stream, cols []declared) (*tableKey, error) {
+func newTableKey(s *streamv1.Stream, cols []declared) (*tableKey, error) {
 	t := &tableKey{cols: cols, columns: s.Columns, field: -1}
 	for _, name := range s.PrimaryKey {
 		i := slices.IndexFunc(cols, func(c declared) bool { return c.Name == name })

@@ -6,22 +6,22 @@ import (
 	"sort"
 
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // ALTER changes a stream's watermark delay, idle and max_behind after a tick. Each record is judged by the values at its own tick, so every reader
 // finds the same records late.
 
 // TimeRules returns the values that a stream has had, oldest first. The last element has the current ones, and the highest possible tick.
-func TimeRules(s *millracev1.Stream) []*millracev1.TimeRules {
-	now := &millracev1.TimeRules{LastTick: math.MaxUint64, WatermarkDelayUs: s.WatermarkDelayUs, IdleUs: s.IdleUs, MaxBehindUs: s.MaxBehindUs}
+func TimeRules(s *streamv1.Stream) []*streamv1.TimeRules {
+	now := &streamv1.TimeRules{LastTick: math.MaxUint64, WatermarkDelayUs: s.WatermarkDelayUs, IdleUs: s.IdleUs, MaxBehindUs: s.MaxBehindUs}
 	return append(slices.Clip(s.EarlierTimeRules), now)
 }
 
 // OriginalDelay returns the watermark delay with which a stream was created, in microseconds. A partition's watermark is always its highest event
 // time less this delay. A record that was appended under another delay counts as earlier or later by the difference, so that the watermark
 // never goes back, and remains a function of the log.
-func OriginalDelay(s *millracev1.Stream) int64 {
+func OriginalDelay(s *streamv1.Stream) int64 {
 	if len(s.EarlierTimeRules) > 0 {
 		return s.EarlierTimeRules[0].WatermarkDelayUs
 	}
@@ -29,7 +29,7 @@ func OriginalDelay(s *millracev1.Stream) int64 {
 }
 
 // ReachedFloors returns, for each of some rules, the watermark that max_behind had enforced before they began, or math.MinInt64.
-func ReachedFloors(rules []*millracev1.TimeRules) []int64 {
+func ReachedFloors(rules []*streamv1.TimeRules) []int64 {
 	floors := []int64{math.MinInt64}
 	for i, r := range rules[:len(rules)-1] {
 		if floors = append(floors, floors[i]); r.MaxBehindUs > 0 {
@@ -41,11 +41,11 @@ func ReachedFloors(rules []*millracev1.TimeRules) []int64 {
 
 // timeRules applies the rules of one stream to its records.
 type timeRules struct {
-	all    []*millracev1.TimeRules
+	all    []*streamv1.TimeRules
 	floors []int64
 }
 
-func timeRulesOf(s *millracev1.Stream) timeRules {
+func timeRulesOf(s *streamv1.Stream) timeRules {
 	all := TimeRules(s)
 	return timeRules{all, ReachedFloors(all)}
 }

@@ -3,16 +3,16 @@ package formats
 import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
-// ToRecordBatch returns what a Kafka client gets for a batch of our own clients: the body of a record batch with the same keys and values, and the time of
+// ToRecordBatch returns what a Kafka client gets for a batch of our own clients: the body of a record batch with the same keys, values and headers, and the time of
 // arrival. A record that was sent without a key has that of its columns, as INSERT leaves it there. raw is the batch's uncompressed Records, s the stream whose log it is in. Of a table, what deletes a row has a null value, however it was sent.
 // The same batch always becomes the same bytes.
 //
 // The records of a stream with a source aren't in its log: see datagen.ToRecordBatch. Errors: fault.Corrupted for a raw that isn't one, fault.TooLarge.
-func ToRecordBatch(s *millracev1.Stream, raw []byte, m Meta) ([]byte, error) {
+func ToRecordBatch(s *streamv1.Stream, raw []byte, m Meta) ([]byte, error) {
 	if s.Source != nil {
 		return nil, fault.New(fault.Internal, "stream %q: its records are not stored in its log", s.Name)
 	}
@@ -31,7 +31,7 @@ func ToRecordBatch(s *millracev1.Stream, raw []byte, m Meta) ([]byte, error) {
 	it := NewIter(raw)
 	for it.Next() {
 		r.OffsetDelta = int32(b.Count()) + int32(it.erased)
-		if r.Key, r.Value = it.key, it.value; !it.hasKey {
+		if r.Key, r.Value, r.Headers = it.key, it.value, it.Headers(); !it.hasKey {
 			if key, ok := keyOf(it.value); ok {
 				r.Key = key
 			}
@@ -49,7 +49,7 @@ func ToRecordBatch(s *millracev1.Stream, raw []byte, m Meta) ([]byte, error) {
 }
 
 // deletions returns what tells a table's deletions from its rows; nil for a stream.
-func deletions(s *millracev1.Stream, schema uint32) (func(*Iter) bool, error) {
+func deletions(s *streamv1.Stream, schema uint32) (func(*Iter) bool, error) {
 	if len(s.PrimaryKey) == 0 {
 		return nil, nil
 	}

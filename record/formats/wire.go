@@ -17,6 +17,9 @@ const (
 	tagRecordsRecord = 1<<3 | byte(protowire.BytesType)
 	tagRecordKey     = 1<<3 | byte(protowire.BytesType)
 	tagRecordValue   = 2<<3 | byte(protowire.BytesType)
+	tagRecordHeader  = fieldRecordHeaders<<3 | byte(protowire.BytesType)
+
+	fieldRecordHeaders = 3
 )
 
 // BatchBuilder builds an encoded millrace.v1.Records one record at a time, without allocating once its memory has grown.
@@ -33,19 +36,29 @@ func (b *BatchBuilder) Add(key []byte, hasKey bool, value []byte) {
 		b.count++
 		return
 	}
-	size := 1 + protowire.SizeBytes(len(value))
-	if hasKey {
-		size += 1 + protowire.SizeBytes(len(key))
-	}
+	b.AddWithHeaders(key, hasKey, value, nil)
+}
+
+// AddWithHeaders is Add for a record with the headers that AppendHeader has encoded.
+func (b *BatchBuilder) AddWithHeaders(key []byte, hasKey bool, value, headers []byte) {
 	b.buf = append(b.buf, tagRecordsRecord)
-	b.buf = protowire.AppendVarint(b.buf, uint64(size))
+	b.buf = protowire.AppendVarint(b.buf, uint64(recordSize(key, hasKey, value, headers)))
 	if hasKey {
 		b.buf = append(b.buf, tagRecordKey)
 		b.buf = protowire.AppendBytes(b.buf, key)
 	}
 	b.buf = append(b.buf, tagRecordValue)
-	b.buf = protowire.AppendBytes(b.buf, value)
+	b.buf = append(protowire.AppendBytes(b.buf, value), headers...)
 	b.count++
+}
+
+// recordSize returns the size of an encoded millrace.v1.Record.
+func recordSize(key []byte, hasKey bool, value, headers []byte) int {
+	size := 1 + protowire.SizeBytes(len(value)) + len(headers)
+	if hasKey {
+		size += 1 + protowire.SizeBytes(len(key))
+	}
+	return size
 }
 
 // Grow makes room for further records with so many bytes in total.
@@ -81,14 +94,15 @@ func Checksum(payload []byte) uint32 { return crc32.Checksum(payload, castagnoli
 // Iter walks over an encoded millrace.v1.Records. Keys and values alias it. Fields that it doesn't know are skipped, so
 // that a newer client's records can be read. It fails on binary rows; see RestoreJSON.
 type Iter struct {
-	rest   []byte
-	size   int
-	key    []byte
-	value  []byte
-	hasKey bool
-	erased ids.Offset
-	err    error
-	kafka  *recordbatch.Record // where the records are of Kafka's clients
+	rest    []byte
+	size    int
+	key     []byte
+	value   []byte
+	headers []byte // see EncodedHeaders
+	hasKey  bool
+	erased  ids.Offset
+	err     error
+	kafka   *recordbatch.Record // where the records are of Kafka's clients
 }
 
 // NewIter returns an iterator before the first record of raw, which must be uncompressed.
@@ -100,7 +114,7 @@ func (it *Iter) Next() bool {
 	// Most records are a short value without a key, so that the two tags and the two lengths are a byte each.
 	if b := it.rest; len(b) >= 4 && b[0] == tagRecordsRecord && b[1] < 0x80 && b[2] == tagRecordValue && int(b[3]) == int(b[1])-2 {
 		if end := 2 + int(b[1]); end <= len(b) {
-			it.key, it.hasKey, it.value, it.rest = nil, false, b[4:end:end], b[end:]
+			it.key, it.hasKey, it.value, it.headers, it.rest = nil, false, b[4:end:end], nil, b[end:]
 			return true
 		}
 	}
@@ -132,7 +146,7 @@ func (it *Iter) record(skip int) bool {
 		return it.fail()
 	}
 	it.rest = it.rest[skip+n:]
-	it.key, it.value, it.hasKey = nil, body[:0], false // an empty value may be left out, and isn't null
+	it.key, it.value, it.hasKey, it.headers = nil, body[:0], false, nil // an empty value may be left out, and isn't null
 	for len(body) > 0 {
 		switch body[0] {
 		case tagRecordValue:
@@ -161,6 +175,9 @@ func (it *Iter) record(skip int) bool {
 					it.value = v
 				}
 			}
+			if typ == protowire.BytesType && num == fieldRecordHeaders && it.headers == nil {
+				it.headers = body
+			}
 			body = body[n:]
 		}
 	}
@@ -170,7 +187,7 @@ func (it *Iter) record(skip int) bool {
 func (it *Iter) fail() bool {
 	it.err = fault.New(fault.Corrupted, "the batch is not an encoded millrace.v1.Records: bad field in the record at byte %d of %d",
 		it.size-len(it.rest), it.size)
-	it.rest, it.key, it.value, it.hasKey = nil, nil, nil, false
+	it.rest, it.key, it.value, it.hasKey, it.headers = nil, nil, nil, false, nil
 	return false
 }
 
@@ -196,6 +213,9 @@ func (it *Iter) Key() ([]byte, bool) { return it.key, it.hasKey }
 
 // Value returns the record's value.
 func (it *Iter) Value() []byte { return it.value }
+
+// Size returns the bytes of the record's key, value and native headers, which --max-record limits.
+func (it *Iter) Size() int { return len(it.key) + len(it.value) + len(it.headers) }
 
 // Erased returns how many erased records Next has skipped so far. Each occupies an offset.
 func (it *Iter) Erased() ids.Offset { return it.erased }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/prototest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/jsonscan"
 )
@@ -113,7 +114,7 @@ func TestDecodeAllocates(t *testing.T) {
 	pb.DescriptorSet = prototest.Compile(t, `syntax = "proto3"; package test; import "google/protobuf/timestamp.proto"; message M { int64 i = 1; string t = 2; double d = 3; google.protobuf.Timestamp at = 4; }`)
 	pb.Message = "test.M"
 	for _, c := range []struct {
-		s      *millracev1.Stream
+		s      *streamv1.Stream
 		record string
 	}{
 		{stream(JSON, "i bigint", "t text", "d double precision", "at timestamptz", "n numeric", "j jsonb", "x bytea", "b boolean", "v interval"),

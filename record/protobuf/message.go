@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"encoding/binary"
 	"slices"
 	"strings"
 
@@ -162,6 +163,22 @@ func nth(messages protoreflect.MessageDescriptors, index int, countsEntries bool
 
 // Name returns the message's full name.
 func (m *Message) Name() string { return string(m.desc.FullName()) }
+
+// Prefix returns what a serializer for a schema registry writes before the message, if its file has some ID.
+func (m *Message) Prefix(id uint32) []byte {
+	var path []int
+	for d := protoreflect.Descriptor(m.desc); d != m.desc.ParentFile(); d = d.Parent() {
+		path = slices.Insert(path, 0, d.Index())
+	}
+	prefix := binary.BigEndian.AppendUint32([]byte{0}, id)
+	if slices.Equal(path, []int{0}) {
+		return append(prefix, 0) // the short form for the first message
+	}
+	for _, n := range slices.Insert(path, 0, len(path)) {
+		prefix = binary.AppendVarint(prefix, int64(n))
+	}
+	return prefix
+}
 
 // Files returns the files of the message, with its own as the main file.
 func (m *Message) Files() *Files { return &Files{m.files.registry, m.desc.ParentFile()} }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/formats"
@@ -34,7 +35,7 @@ func Columns() (names []string) {
 }
 
 // IsStream reports whether a stream is a metrics stream: it has the standard columns, and decodes canonical records as they are written.
-func IsStream(def *millracev1.Stream) bool {
+func IsStream(def *streamv1.Stream) bool {
 	if len(def.GetColumns()) < len(autoschema.MetricsShape.Columns) || def.Format != formats.JSON || def.Log != 0 || def.Source != nil ||
 		len(def.PrimaryKey) > 0 || def.WatermarkColumn != "" && def.WatermarkColumn != "time" ||
 		slices.ContainsFunc(def.Columns, func(c *millracev1.Column) bool { return c.Computed != nil }) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/columnar"
@@ -52,7 +53,7 @@ func describe(series labels.Labels, p sample.Point) string {
 }
 
 func newLoader(t testing.TB) *Loader {
-	def := &millracev1.Stream{Format: formats.JSON, WatermarkColumn: "time"}
+	def := &streamv1.Stream{Format: formats.JSON, WatermarkColumn: "time"}
 	for _, c := range autoschema.MetricsShape.Columns {
 		def.Columns = append(def.Columns, &millracev1.Column{Name: c.Name, Type: c.Type.String()})
 	}

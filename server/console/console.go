@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/service/health"
 )
@@ -85,7 +86,7 @@ type Figures struct {
 
 // Stream is a stream, or a table, whose log is one.
 type Stream struct {
-	Def                  *millracev1.Stream
+	Def                  *streamv1.Stream
 	Name                 string
 	Table                bool
 	Records, Bytes, Dead uint64 // of its log

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,10 +52,14 @@ func loadUploadForm(*http.Request) (any, error) { return loadPage{upload.MaxByte
 
 // receiveFile stores an uploaded file, infers its columns, and redirects to their review.
 func (h *uploadHandler) receiveFile(w http.ResponseWriter, r *http.Request) {
-	f, err := h.storeFile(w, r)
+	f, worksheet, err := h.storeFile(w, r)
 	if err != nil {
 		w.Header().Set("Connection", "close") // otherwise the server would wait for more of the file before it responds
 		h.render.fail(w, r, statusOf(err), err)
+		return
+	}
+	if f == nil {
+		http.Redirect(w, r, worksheet, http.StatusSeeOther)
 		return
 	}
 	defer f.Release()
@@ -75,17 +80,18 @@ func knownZone(name string) string {
 	return name
 }
 
-func (h *uploadHandler) storeFile(w http.ResponseWriter, r *http.Request) (*upload.File, error) {
+// storeFile stores the file of a request. A .proto file has no rows, so it returns the path of a worksheet for that instead.
+func (h *uploadHandler) storeFile(w http.ResponseWriter, r *http.Request) (f *upload.File, worksheet string, err error) {
 	who, err := roleKey(r.Context(), h.backend)
 	if err == nil {
 		err = h.backend.MayLoad(r.Context())
 	}
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	size := r.ContentLength
 	if size > maxUploadRequest {
-		return nil, upload.TooLarge()
+		return nil, "", upload.TooLarge()
 	} else if size < 0 {
 		size = upload.MaxBytes
 	}
@@ -96,13 +102,18 @@ func (h *uploadHandler) storeFile(w http.ResponseWriter, r *http.Request) (*uplo
 	}
 	parts, err := r.MultipartReader()
 	if err != nil {
-		return nil, fault.Wrap(fault.Invalid, err, "the form cannot be read")
+		return nil, "", fault.Wrap(fault.Invalid, err, "the form cannot be read")
 	}
 	part, err := parts.NextPart()
 	if err != nil || part.FileName() == "" {
-		return nil, fault.New(fault.Invalid, "the form has no file; choose one")
+		return nil, "", fault.New(fault.Invalid, "the form has no file; choose one")
 	}
-	return h.store.Add(who, fmt.Sprintf("%.200s", part.FileName()), size, part)
+	if strings.EqualFold(path.Ext(part.FileName()), ".proto") {
+		worksheet, err = protoWorksheet(h.unusedName(fileload.StreamName(part.FileName())), part)
+		return nil, worksheet, err
+	}
+	f, err = h.store.Add(who, fmt.Sprintf("%.200s", part.FileName()), size, part)
+	return f, "", err
 }
 
 // unusedName numbers a stream's name if it is taken, so that rows are appended to an existing stream only when the user types its name.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/session/panels"
@@ -35,9 +36,9 @@ func newSearchNode(bars ...[2]int64) *searchNode {
 	text := func(name string) *millracev1.Column { return &millracev1.Column{Name: name, Type: "text"} }
 	number := &millracev1.Column{Name: "n", Type: "bigint"}
 	return &searchNode{bars: bars, fakeNode: &fakeNode{figures: Figures{Streams: []Stream{
-		{Name: "logs", Def: &millracev1.Stream{Columns: []*millracev1.Column{number, text(`the "host`), text("message")}, WatermarkColumn: "seen"}},
-		{Name: "numbers", Def: &millracev1.Stream{Columns: []*millracev1.Column{number}}},
-		{Name: "notes", Table: true, Def: &millracev1.Stream{Columns: []*millracev1.Column{text("body")}}},
+		{Name: "logs", Def: &streamv1.Stream{Columns: []*millracev1.Column{number, text(`the "host`), text("message")}, WatermarkColumn: "seen"}},
+		{Name: "numbers", Def: &streamv1.Stream{Columns: []*millracev1.Column{number}}},
+		{Name: "notes", Table: true, Def: &streamv1.Stream{Columns: []*millracev1.Column{text("body")}}},
 	}}}}
 }
 

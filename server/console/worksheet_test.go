@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/sql"
@@ -312,7 +313,7 @@ func TestNames(t *testing.T) {
 // TestStreamPage: it says what is known when it is opened, from one look.
 func TestStreamPage(t *testing.T) {
 	columns := []*millracev1.Column{{Name: "page"}}
-	f := &fakeNode{figures: Figures{Streams: []Stream{{Name: "clicks", Def: &millracev1.Stream{Columns: columns}}}}}
+	f := &fakeNode{figures: Figures{Streams: []Stream{{Name: "clicks", Def: &streamv1.Stream{Columns: columns}}}}}
 	get, _ := console(t, f)
 	code, page := get("/streams/clicks")
 	if has(t, page, "These are the newest records.", "&lt;b&gt;"); code != http.StatusOK || strings.Contains(page, "No records are arriving") {
@@ -381,7 +382,7 @@ func TestNewStream(t *testing.T) {
 	if code, _ := get("/streams/clicks"); code != http.StatusNotFound {
 		t.Fatalf("a stream that isn't there: %d", code)
 	}
-	f.figures.Streams = []Stream{{Name: "clicks", Def: &millracev1.Stream{Columns: []*millracev1.Column{{Name: "page"}}}}}
+	f.figures.Streams = []Stream{{Name: "clicks", Def: &streamv1.Stream{Columns: []*millracev1.Column{{Name: "page"}}}}}
 	f.catalog++
 	if code, page := get("/streams/clicks"); code != http.StatusOK {
 		t.Errorf("a new one: %d %s", code, page)

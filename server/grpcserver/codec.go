@@ -1,8 +1,6 @@
 package grpcserver
 
 import (
-	"slices"
-
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -11,7 +9,6 @@ import (
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/partition"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record/formats"
 )
 
 // appendCodec is protobuf with a fast path for large appends. Their payload or records are copied once, instead of into a zeroed gRPC buffer and then
@@ -48,10 +45,10 @@ const (
 	fieldPayload = 8
 )
 
-// unmarshalAppend is like proto.Unmarshal, but the request's records and payload alias b. The payload has the rest of b's capacity.
+// unmarshalAppend is like proto.Unmarshal, but the request's records and payload alias b. The payload has the rest of b's capacity. The records
+// stay encoded, as the unknown fields of req.Records, and package ingest validates them.
 func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
-	var rest, payload []byte // rest is a few hundred bytes
-	var records []*millracev1.Record
+	var rest, payload, records []byte // rest is a few hundred bytes
 	for at := b; len(at) > 0; {
 		n := fieldSize(at)
 		if n < 0 {
@@ -61,11 +58,10 @@ func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 		at = at[n:]
 		num, typ, tag := protowire.ConsumeTag(field)
 		if num == fieldRecords && typ == protowire.BytesType {
-			encoded, _ := protowire.ConsumeBytes(field[tag:])
-			var ok bool
-			if records, ok = appendRecords(records, encoded); !ok {
+			if records != nil { // the occurrences must be merged
 				return proto.Unmarshal(b, req)
 			}
+			records, _ = protowire.ConsumeBytes(field[tag:])
 			continue
 		}
 		if num != fieldBatch || typ != protowire.BytesType {
@@ -95,27 +91,10 @@ func unmarshalAppend(b []byte, req *millracev1.AppendRequest) error {
 		req.Batch.Payload = payload
 	}
 	if records != nil {
-		req.Records = &millracev1.Records{Records: records}
+		req.Records = &millracev1.Records{}
+		req.Records.ProtoReflect().SetUnknown(records)
 	}
 	return nil
-}
-
-// appendRecords appends the records of an encoded millrace.v1.Records, which alias it. It allocates them together.
-func appendRecords(dst []*millracev1.Record, encoded []byte) (_ []*millracev1.Record, ok bool) {
-	count, it := 0, formats.NewIter(encoded)
-	for it.Next() {
-		count++
-	}
-	if it.Err() != nil || count == 0 {
-		return nil, false
-	}
-	records, dst := make([]millracev1.Record, count), slices.Grow(dst, count)
-	for i, it := 0, formats.NewIter(encoded); it.Next(); i++ {
-		records[i].Key, _ = it.Key()
-		records[i].Value = it.Value()
-		dst = append(dst, &records[i])
-	}
-	return dst, true
 }
 
 // fieldSize returns the size of the first field in b, including its tag, or a negative number if b is malformed.

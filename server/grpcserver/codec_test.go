@@ -12,7 +12,8 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
-// FuzzAppendCodec compares the codec with protobuf's: for any input, both fail or both return the same known fields.
+// FuzzAppendCodec compares the codec with protobuf's: for any input, both fail or both return the same known fields. The codec
+// leaves the records encoded, so its result is decoded once more.
 func FuzzAppendCodec(f *testing.F) {
 	schema := uint32(3)
 	for _, m := range []*millracev1.AppendRequest{

@@ -20,7 +20,7 @@ type Ingest struct {
 	millracev1.UnimplementedIngestServer
 	Applied  *catalogcache.Applied
 	Auth     *auth.Gate
-	Appender *ingest.Appender
+	Appender ingest.Frontend
 }
 
 // DescribeStream implements millracev1.IngestServer.
@@ -41,7 +41,7 @@ func (s *Ingest) DescribeStream(ctx context.Context, req *millracev1.DescribeStr
 		return nil, err
 	}
 	c := s.Applied.Snapshot()
-	resp := &millracev1.DescribeStreamResponse{Stream: def, MaxRecordBytes: uint32(s.Appender.MaxRecordBytes)}
+	resp := &millracev1.DescribeStreamResponse{Stream: def.Public(), MaxRecordBytes: uint32(s.Appender.MaxRecordBytes)}
 	for i := range c.PartitionsOf(def) {
 		at, _, _ := c.Place(def, i)
 		p := c.State.Partitions[at]
@@ -61,12 +61,21 @@ func (s *Ingest) Append(ctx context.Context, req *millracev1.AppendRequest) (*mi
 
 // AppendStream implements millracev1.IngestServer.
 func (s *Ingest) AppendStream(stream millracev1.Ingest_AppendStreamServer) error {
-	return s.Appender.Serve(stream, false)
+	return s.Appender.Serve(stream)
 }
 
 // AppendTogether implements millracev1.IngestServer.
 func (s *Ingest) AppendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest) (*millracev1.AppendTogetherResponse, error) {
 	return s.Appender.AppendTogether(ctx, req)
+}
+
+// DescribeProducer implements millracev1.IngestServer.
+func (s *Ingest) DescribeProducer(ctx context.Context, req *millracev1.DescribeProducerRequest) (*millracev1.DescribeProducerResponse, error) {
+	last, err := s.Appender.Dedup.LastSequence(ctx, req.Stream, req.Producer)
+	if err != nil {
+		return nil, err
+	}
+	return &millracev1.DescribeProducerResponse{LastSequence: last}, nil
 }
 
 // Forwarded serves millrace.internal.v1.Appends: the appends that other nodes forward to the primaries on this one.
@@ -80,5 +89,5 @@ func (s *Forwarded) Forward(stream internalv1.Appends_ForwardServer) error {
 	if err := stream.SendHeader(metadata.Pairs(ingest.ForwardedKey, "1")); err != nil {
 		return err
 	}
-	return s.Appender.Serve(stream, true)
+	return s.Appender.ServeForwarded(stream)
 }

@@ -28,7 +28,7 @@ func (s *Server) intercept(srv any, stream grpc.ServerStream, info *grpc.StreamS
 		conn.endless.Add(1)
 		defer conn.endless.Add(-1)
 	}
-	defer func() { err = s.finish(info.FullMethod, start, recover(), err) }()
+	defer func(call context.Context) { err = s.finish(call, info.FullMethod, start, recover(), err) }(stream.Context())
 	if err := s.checkReady(info.FullMethod); err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (s *Server) intercept(srv any, stream grpc.ServerStream, info *grpc.StreamS
 		return err
 	}
 	switch info.FullMethod {
-	case millracev1.Sql_Execute_FullMethodName, millracev1.Sql_Subscribe_FullMethodName, millracev1.Log_Read_FullMethodName:
+	case millracev1.Sql_Execute_FullMethodName, millracev1.Sql_Subscribe_FullMethodName, millracev1.Log_Read_FullMethodName, millracev1.Queue_Work_FullMethodName:
 		stream = limitedStream{stream, s.MaxMessageBytes}
 	}
 	stream = admittedStream{stream, ctx}
@@ -77,13 +77,18 @@ func (s limitedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-func (s *Server) finish(method string, start time.Time, panicked any, err error) error {
+func (s *Server) finish(ctx context.Context, method string, start time.Time, panicked any, err error) error {
 	if panicked != nil {
 		err = s.Scope.Recovered(panicked)
 	}
 	// The status is compared, because the error of a canceled call to another node does not wrap context.Canceled.
-	if err != nil && s.Scope.Serving().Err() != nil && endsAtShutdown(method) && fault.Status(err).Code() == codes.Canceled {
-		err = reading.Stopping() // the client has not canceled the call, and may repeat it on another node
+	if err != nil && fault.Status(err).Code() == codes.Canceled {
+		switch { // unless the client has canceled the call, it needs a code that lets it retry
+		case s.Scope.Serving().Err() != nil && (endsAtShutdown(method) || movesRecords(method)):
+			err = reading.Stopping()
+		case ctx.Err() == nil && movesRecords(method):
+			err = fault.New(fault.Unavailable, "another node that the call needs is stopping; retry")
+		}
 	}
 	if err != nil {
 		st := fault.Status(err)
@@ -119,6 +124,13 @@ func endsAtShutdown(method string) bool {
 		return true
 	}
 	return strings.HasPrefix(method, "/"+millracev1.Backup_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+internalv1.Archives_ServiceDesc.ServiceName+"/")
+}
+
+// movesRecords reports whether a client appends or consumes with a method. Only the client or a stopping node cancels such a call.
+func movesRecords(method string) bool {
+	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
+	return service == millracev1.Ingest_ServiceDesc.ServiceName || service == millracev1.Log_ServiceDesc.ServiceName || service == millracev1.Queue_ServiceDesc.ServiceName ||
+		method == millracev1.Sql_Subscribe_FullMethodName || method == millracev1.Sql_CommitTick_FullMethodName
 }
 
 // admittedStream is a call whose context carries the client's identity.

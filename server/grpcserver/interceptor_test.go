@@ -23,10 +23,13 @@ func TestCallsCanceledByShutdownAreRetryable(t *testing.T) {
 	for _, cause := range []error{context.Canceled, remote, fault.Wrap(fault.KindOf(remote), remote, "node %q", "n1")} {
 		s := &Server{Deps: Deps{Scope: lifetime.New(slog.Default()), Metrics: noMetrics{}}}
 		retryable := func(method string) bool {
-			return fault.Retryable(fault.FromGRPC(s.finish(method, time.Now(), nil, cause)))
+			return fault.Retryable(fault.FromGRPC(s.finish(t.Context(), method, time.Now(), nil, cause)))
 		}
 		if retryable(millracev1.Backup_Begin_FullMethodName) {
 			t.Errorf("%v is retryable on a running node", cause)
+		}
+		if !retryable(millracev1.Log_Read_FullMethodName) {
+			t.Errorf("%v of another node ends a read permanently", cause)
 		}
 		s.Scope.StopServing()
 		for method, want := range map[string]bool{
@@ -34,6 +37,7 @@ func TestCallsCanceledByShutdownAreRetryable(t *testing.T) {
 			millracev1.Backup_Read_FullMethodName:      true,
 			internalv1.Archives_Hold_FullMethodName:    true,
 			internalv1.Query_VerifySink_FullMethodName: true,
+			millracev1.Ingest_Append_FullMethodName:    true,
 			millracev1.Sql_Execute_FullMethodName:      false,
 		} {
 			if got := retryable(method); got != want {

@@ -32,25 +32,29 @@ var callRules = map[string]callRule{
 	healthpb.Health_List_FullMethodName:  forEveryone,
 	healthpb.Health_Watch_FullMethodName: forEveryone,
 
-	millracev1.Ingest_DescribeStream_FullMethodName: forClients,
-	millracev1.Ingest_Append_FullMethodName:         forClients,
-	millracev1.Ingest_AppendStream_FullMethodName:   forClients,
-	millracev1.Ingest_AppendTogether_FullMethodName: forClients,
-	millracev1.Log_Read_FullMethodName:              forClients,
-	millracev1.Sql_Execute_FullMethodName:           forClients,
-	millracev1.Sql_Subscribe_FullMethodName:         forClients,
-	millracev1.Cluster_Describe_FullMethodName:      forClients,
-	millracev1.Cluster_Drain_FullMethodName:         forSuperusers,
-	millracev1.Cluster_Remove_FullMethodName:        forSuperusers,
-	millracev1.Cluster_Recover_FullMethodName:       forSuperusers,
-	millracev1.Cluster_Archive_FullMethodName:       forSuperusers,
-	millracev1.Cluster_Grow_FullMethodName:          forSuperusers,
-	millracev1.Cluster_Scrub_FullMethodName:         forSuperusers,
-	millracev1.Cluster_Salvage_FullMethodName:       forSuperusers,
-	millracev1.Backup_Begin_FullMethodName:          forSuperusers, // a backup contains all records and the password verifiers
-	millracev1.Backup_Read_FullMethodName:           forSuperusers,
-	millracev1.Backup_Finish_FullMethodName:         forSuperusers,
-	millracev1.Backup_Digest_FullMethodName:         forSuperusers,
+	millracev1.Ingest_DescribeStream_FullMethodName:   forClients,
+	millracev1.Ingest_Append_FullMethodName:           forClients,
+	millracev1.Ingest_AppendStream_FullMethodName:     forClients,
+	millracev1.Ingest_AppendTogether_FullMethodName:   forClients,
+	millracev1.Ingest_DescribeProducer_FullMethodName: forClients,
+	millracev1.Log_Read_FullMethodName:                forClients,
+	millracev1.Log_Commit_FullMethodName:              forClients,
+	millracev1.Queue_Work_FullMethodName:              forClients,
+	millracev1.Sql_CommitTick_FullMethodName:          forClients,
+	millracev1.Sql_Execute_FullMethodName:             forClients,
+	millracev1.Sql_Subscribe_FullMethodName:           forClients,
+	millracev1.Cluster_Describe_FullMethodName:        forClients,
+	millracev1.Cluster_Drain_FullMethodName:           forSuperusers,
+	millracev1.Cluster_Remove_FullMethodName:          forSuperusers,
+	millracev1.Cluster_Recover_FullMethodName:         forSuperusers,
+	millracev1.Cluster_Archive_FullMethodName:         forSuperusers,
+	millracev1.Cluster_Grow_FullMethodName:            forSuperusers,
+	millracev1.Cluster_Scrub_FullMethodName:           forSuperusers,
+	millracev1.Cluster_Salvage_FullMethodName:         forSuperusers,
+	millracev1.Backup_Begin_FullMethodName:            forSuperusers, // a backup contains all records and the password verifiers
+	millracev1.Backup_Read_FullMethodName:             forSuperusers,
+	millracev1.Backup_Finish_FullMethodName:           forSuperusers,
+	millracev1.Backup_Digest_FullMethodName:           forSuperusers,
 
 	"/opentelemetry.proto.collector.logs.v1.LogsService/Export":       forClients,
 	"/opentelemetry.proto.collector.metrics.v1.MetricsService/Export": forClients,
@@ -84,7 +88,7 @@ func ruleOf(method string) callRule {
 // longRunningCalls run until they are canceled, so they are authorized again periodically.
 var longRunningCalls = map[string]bool{
 	millracev1.Ingest_AppendStream_FullMethodName: true, millracev1.Log_Read_FullMethodName: true, millracev1.Sql_Subscribe_FullMethodName: true,
-	millracev1.Backup_Begin_FullMethodName: true,
+	millracev1.Queue_Work_FullMethodName: true, millracev1.Backup_Begin_FullMethodName: true,
 }
 
 // authorize authenticates the caller, applies the method's rule, and returns a context with the caller's identity.

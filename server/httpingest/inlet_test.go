@@ -24,6 +24,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
@@ -50,7 +51,7 @@ func (f *fakeNode) Streams() (n int) {
 	return n
 }
 
-func (f *fakeNode) Stream(_ context.Context, name string) (*millracev1.Stream, error) {
+func (f *fakeNode) Stream(_ context.Context, name string) (*streamv1.Stream, error) {
 	if o := f.objects[name]; o != nil {
 		return o.Stream, nil
 	}

@@ -12,13 +12,14 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/sample"
 )
 
 // Backend is the node as inlets see it. Its calls may run at once; errors are those of package fault.
 type Backend interface {
 	// Stream returns the definition of a stream or table. NotFound: there is none of the name.
-	Stream(ctx context.Context, name string) (*millracev1.Stream, error)
+	Stream(ctx context.Context, name string) (*streamv1.Stream, error)
 	// Streams returns the number of objects for which CountsTowardLimit is true.
 	Streams() int
 	// Execute runs a statement that defines something.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/slowlock"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -15,7 +15,7 @@ import (
 const maxStreams = 1000
 
 // CountsTowardLimit reports whether an object counts toward maxStreams. Views, whose definition is nil, and Kafka topics do not: no sender can have caused them.
-func CountsTowardLimit(def *millracev1.Stream) bool {
+func CountsTowardLimit(def *streamv1.Stream) bool {
 	return def != nil && def.Format != formats.Raw
 }
 

@@ -8,6 +8,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/ingest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/server/httpingest"
 	"github.com/millrace/millrace/service/auth"
@@ -47,7 +49,7 @@ func (b *ingestBackend) session(ctx context.Context) (*session.Session, error) {
 }
 
 // Stream implements httpingest.Backend.
-func (b *ingestBackend) Stream(ctx context.Context, name string) (*millracev1.Stream, error) {
+func (b *ingestBackend) Stream(ctx context.Context, name string) (*streamv1.Stream, error) {
 	if b.Applied.Snapshot() == nil {
 		return nil, catalogcache.NotReady()
 	}
@@ -120,9 +122,9 @@ func (b *ingestBackend) appendWith(ctx context.Context, stream string, records f
 	defer cancel()
 	underPolicies, err := b.Auth.AllowAppend(ctx, b.Auth.Relation(stream))
 	if underPolicies && records != nil {
-		var def *millracev1.Stream
+		var def *streamv1.Stream
 		if def, err = b.Applied.Stream(ctx, stream); err == nil {
-			err = b.Appender.CheckRecordPolicies(ctx, 0, def, records())
+			err = b.Appender.CheckRecordPolicies(ctx, 0, def, formats.EncodeRecords(records()))
 		}
 	}
 	if err != nil {

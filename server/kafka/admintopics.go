@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -58,7 +59,7 @@ func (t *topics) replicas() int {
 
 // newTopic is the definition of a topic that a client of Kafka makes.
 func newTopic(name string, partitions uint32, configs map[string]string) *internalv1.StreamDef {
-	def := &internalv1.StreamDef{Configs: configs, Stream: &millracev1.Stream{
+	def := &internalv1.StreamDef{Configs: configs, Stream: &streamv1.Stream{
 		Name: name, Format: formats.Raw, Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}, RetentionUs: catalog.DefaultRetention,
 	}}
 	if partitions > 0 {

@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
 
@@ -104,7 +105,7 @@ func batchOf(t testing.TB, records ...recordbatch.Record) []byte {
 }
 
 func raw(name string) *internalv1.StreamDef {
-	return &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}}}
+	return &internalv1.StreamDef{Stream: &streamv1.Stream{Name: name, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}}}
 }
 
 // requests are some of each kind that this package's server answers, as clients send them.

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -71,11 +71,11 @@ type Appender interface {
 	// Throttle waits, up to most, until the client of ctx may append size more bytes.
 	Throttle(ctx context.Context, size int64, most time.Duration) error
 	// AdmitAvro returns a table's definition with the Avro schemas of records that are about to be appended.
-	AdmitAvro(context.Context, *millracev1.Stream, iter.Seq[[]byte]) (*millracev1.Stream, error)
+	AdmitAvro(context.Context, *streamv1.Stream, iter.Seq[[]byte]) (*streamv1.Stream, error)
 	// KeyExtractor lends a function that returns the key of a table's record as text, or false if the record is not a row.
-	KeyExtractor(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
+	KeyExtractor(*streamv1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
 	// CheckPolicies tests a batch of the client of ctx against the INSERT policies of a stream.
-	CheckPolicies(ctx context.Context, seen ids.Tick, def *millracev1.Stream, raw []byte, m formats.Meta) error
+	CheckPolicies(ctx context.Context, seen ids.Tick, def *streamv1.Stream, raw []byte, m formats.Meta) error
 	// RowGuard appends to tables for clients that lack UPDATE.
 	RowGuard() rowguard.Guard
 }

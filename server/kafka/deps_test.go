@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -34,11 +34,11 @@ func (k *kit) Claim(context.Context, string, int64) (func(), error) { return fun
 func (k *kit) Throttle(context.Context, int64, time.Duration) error { return nil }
 func (k *kit) RowGuard() rowguard.Guard                             { return rowguard.Guard{} }
 
-func (k *kit) AdmitAvro(context.Context, *millracev1.Stream, iter.Seq[[]byte]) (*millracev1.Stream, error) {
+func (k *kit) AdmitAvro(context.Context, *streamv1.Stream, iter.Seq[[]byte]) (*streamv1.Stream, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func (k *kit) KeyExtractor(def *millracev1.Stream) (func([]byte) ([]byte, bool), func(), error) {
+func (k *kit) KeyExtractor(def *streamv1.Stream) (func([]byte) ([]byte, bool), func(), error) {
 	keyOf, err := formats.NewKeyExtractor(def)
 	return keyOf, func() {}, err
 }
@@ -68,6 +68,6 @@ type fixedCatalog struct {
 
 func (c fixedCatalog) State() *internalv1.ClusterState { return c.state }
 
-func (k *kit) CheckPolicies(context.Context, ids.Tick, *millracev1.Stream, []byte, formats.Meta) error {
+func (k *kit) CheckPolicies(context.Context, ids.Tick, *streamv1.Stream, []byte, formats.Meta) error {
 	return errors.New("the test's node has no policies")
 }

@@ -38,6 +38,11 @@ func (s *Server) ResetOffsets(ctx context.Context, who access.Identity, st *synt
 	return s.parts.groupAdmin.resetOffsets(ctx, who, st)
 }
 
+// Consume commits or reads the offsets of a named consumer at its coordinator. The caller has checked the privileges on the topic.
+func (s *Server) Consume(ctx context.Context, req *internalv1.ConsumeRequest) (*internalv1.ConsumeResponse, error) {
+	return s.parts.groupAdmin.consume(ctx, req)
+}
+
 // PauseTransactions keeps this node's coordinators from beginning, extending or ending transactions, and waits for those that are ending. resume
 // returns a retryable error if requests had to be admitted before it was called.
 func (s *Server) PauseTransactions(ctx context.Context) (resume func() error, err error) {

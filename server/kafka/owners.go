@@ -6,22 +6,13 @@ import (
 	"github.com/millrace/millrace/internal/access"
 )
 
-// A group, or a transactional id, belongs to the role that uses it first, until it is forgotten: so no application disturbs another's, and nobody has to
-// grant anything. Members of that role may use it too, and superusers. What was used while the cluster was open is nobody's, until somebody uses it who may.
-
-// ownerWith returns the owner of a group or transactional ID after a client has used it. ok is false if it belongs to another role. Use by a superuser does
-// not change the owner.
+// ownerWith is access.Policy.OwnerAfterUse for the client of a group or transactional ID, whose login may have ended.
 func (cv *clusterView) ownerWith(is access.Identity, owner uint64) (now uint64, ok bool) {
 	p := cv.Policy()
-	switch {
-	case p.Standing(is) != nil:
+	if p.Standing(is) != nil {
 		return owner, false
-	case p.IsSuperuser(is):
-		return owner, true
-	case p.RoleByID(owner) == nil: // nobody's, or of a role that is gone
-		return is.Role, true
 	}
-	return owner, p.Member(is.Role, owner)
+	return p.OwnerAfterUse(is.Role, owner)
 }
 
 // observes reports whether a client may see the objects of other roles.

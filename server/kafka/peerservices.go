@@ -50,3 +50,8 @@ func (g groupService) Ends(_ context.Context, req *internalv1.LogExtentsRequest)
 func (g groupService) SetOffsets(ctx context.Context, req *internalv1.SetOffsetsRequest) (*internalv1.SetOffsetsResponse, error) {
 	return &internalv1.SetOffsetsResponse{}, g.groups.setOffsets(ctx, req)
 }
+
+// Consume implements internalv1.GroupsServer.
+func (g groupService) Consume(ctx context.Context, req *internalv1.ConsumeRequest) (*internalv1.ConsumeResponse, error) {
+	return g.groups.consume(ctx, req)
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // dial returns a client of the kit's server.
@@ -130,7 +131,7 @@ func TestRefusals(t *testing.T) {
 	compacted.Configs = map[string]string{"cleanup.policy": "compact"}
 	k.create(compacted)
 	k.create(&internalv1.StreamDef{Internal: true, Stream: raw("own").Stream})
-	k.create(&internalv1.StreamDef{Stream: &millracev1.Stream{
+	k.create(&internalv1.StreamDef{Stream: &streamv1.Stream{
 		Name: "rows", Format: "json", Key: "id", PrimaryKey: []string{"id"}, Columns: []*millracev1.Column{{Name: "id", Type: "bigint", NotNull: true}},
 	}})
 	damaged := batch(t, "x")

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
@@ -76,7 +77,7 @@ func (b *memoryBackend) Begin(g Greeting) (Session, []string, error) {
 
 var clicks = &sql.Object{
 	Kind: syntax.ObjectStream, ID: 1, Name: "clicks", Columns: record.Schema{{Name: "page", Type: record.Text}, {Name: "ms", Type: record.BigInt}, {Name: "tags", Type: record.ArrayOf(record.Text)}},
-	Stream: &millracev1.Stream{Id: 1, Name: "clicks", Columns: []*millracev1.Column{{Name: "page", Type: "text"}, {Name: "ms", Type: "bigint"}, {Name: "tags", Type: "text[]"}}},
+	Stream: &streamv1.Stream{Id: 1, Name: "clicks", Columns: []*millracev1.Column{{Name: "page", Type: "text"}, {Name: "ms", Type: "bigint"}, {Name: "tags", Type: "text[]"}}},
 }
 
 func (s *memorySession) Lookup(name string) (*sql.Object, bool) { return clicks, name == "clicks" }

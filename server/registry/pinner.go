@@ -14,15 +14,16 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 )
 
 // Cluster is what a Pinner needs of its node.
 type Cluster interface {
 	// Stream returns the current definition of a stream, or of the stream that a lane belongs to; nil if there is none.
-	Stream(id uint64) *millracev1.Stream
+	Stream(id uint64) *streamv1.Stream
 	// Closed waits for a tick, no lower than least, that all of the stream's partitions have closed.
-	Closed(ctx context.Context, stream *millracev1.Stream, least ids.Tick) (ids.Tick, error)
+	Closed(ctx context.Context, stream *streamv1.Stream, least ids.Tick) (ids.Tick, error)
 	// Pin returns when Stream shows the command's effect.
 	Pin(ctx context.Context, c *internalv1.PinAvroSchemas) error
 }
@@ -96,7 +97,7 @@ func (p *Pinner) Source(ctx context.Context) formats.AvroSource {
 func (p *Pinner) pin(ctx context.Context, r pinRequest) (*millracev1.Avro, error) {
 	ctx, cancel := context.WithTimeout(ctx, pinTimeout)
 	defer cancel()
-	covered := func() (*millracev1.Stream, bool) {
+	covered := func() (*streamv1.Stream, bool) {
 		def := p.cluster.Stream(r.stream)
 		return def, def != nil && formats.AvroCovers(def.Avro, r.id, cmp.Or(r.tick, ^ids.Tick(0)))
 	}
@@ -126,7 +127,7 @@ func (p *Pinner) pin(ctx context.Context, r pinRequest) (*millracev1.Avro, error
 	return p.cluster.Stream(r.stream).GetAvro(), nil
 }
 
-func (p *Pinner) command(ctx context.Context, def *millracev1.Stream, r pinRequest) (cmd *internalv1.PinAvroSchemas, err error) {
+func (p *Pinner) command(ctx context.Context, def *streamv1.Stream, r pinRequest) (cmd *internalv1.PinAvroSchemas, err error) {
 	schema := p.registry.cached(r.id)
 	if schema == nil {
 		// The tick is closed before the registry is read. A producer registers before it appends, so the gap cannot cover a valid record.
@@ -151,7 +152,7 @@ func (p *Pinner) command(ctx context.Context, def *millracev1.Stream, r pinReque
 
 // Admit returns def with the schemas that are needed to find the keys of records about to be appended. A table refuses a record with an
 // unregistered ID: it would be placed without its key, and become a second row for that key if the ID were registered before it is read.
-func (p *Pinner) Admit(ctx context.Context, def *millracev1.Stream, values iter.Seq[[]byte]) (*millracev1.Stream, error) {
+func (p *Pinner) Admit(ctx context.Context, def *streamv1.Stream, values iter.Seq[[]byte]) (*streamv1.Stream, error) {
 	if !formats.UsesRegistry(def) || !formats.HasKey(def) {
 		return def, nil
 	}
@@ -162,7 +163,7 @@ func (p *Pinner) Admit(ctx context.Context, def *millracev1.Stream, values iter.
 			continue
 		}
 		var err error
-		if pins, err = p.pin(ctx, pinRequest{stream: def.Id, id: id}); err != nil {
+		if pins, err = p.Pin(ctx, def.Id, id); err != nil {
 			return nil, err
 		}
 		if formats.PinnedAvro(pins, id) != nil {
@@ -179,4 +180,9 @@ func (p *Pinner) Admit(ctx context.Context, def *millracev1.Stream, values iter.
 		def.Avro = pins
 	}
 	return def, nil
+}
+
+// Pin pins a schema for a record that is about to be appended, and returns the stream's pins. It pins no gap if the ID is not registered.
+func (p *Pinner) Pin(ctx context.Context, stream uint64, id uint32) (*millracev1.Avro, error) {
+	return p.pin(ctx, pinRequest{stream: stream, id: id})
 }

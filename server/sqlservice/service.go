@@ -1,10 +1,8 @@
-// Package sqlservice serves millrace.v1.Sql, the gRPC service for statements and subscriptions.
+// Package sqlservice serves the gRPC services that run in sessions: millrace.v1.Sql and millrace.v1.Queue.
 package sqlservice
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -15,11 +13,9 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/activity"
+	"github.com/millrace/millrace/service/subscribers"
 	"github.com/millrace/millrace/session"
-	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/sql/compile"
-	"github.com/millrace/millrace/sql/parser"
-	"github.com/millrace/millrace/sql/syntax"
 )
 
 // responseRows bounds the rows of one response.
@@ -41,6 +37,7 @@ type Service struct {
 	Sessions          *session.Server
 	Catalog           *catalogcache.Applied
 	Follower          *subscribe.Follower
+	Subscribers       *subscribers.Store
 	Gate              Gate
 	Activity          *activity.Tracker
 	MaxStatementBytes int
@@ -157,134 +154,4 @@ func rowBytes(row *millracev1.Row) int {
 		n += 10 + len(v.GetText()) + len(v.GetBytea())
 	}
 	return n
-}
-
-// Subscribe implements millracev1.SqlServer.
-func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.Sql_SubscribeServer) error {
-	err := s.subscribe(req, stream)
-	if errors.Is(err, activity.ErrCanceled) && stream.Context().Err() == nil {
-		// Clients resume a call that ends as Canceled, because they take that for a stopping node.
-		return fault.SQL(fault.Conflict, "57014", "%v", err)
-	}
-	return err
-}
-
-func (s *Service) subscribe(req *millracev1.SubscribeRequest, stream millracev1.Sql_SubscribeServer) error {
-	ctx := stream.Context()
-	after, seen := ids.Tick(req.AfterTick), ids.Tick(max(req.AfterTick, req.SeenTick))
-	if err := s.Catalog.CheckSeenTick(seen); err != nil {
-		return err
-	}
-	if err := s.Catalog.CatchUp(ctx, seen); err != nil {
-		return err
-	}
-	view, err := s.Catalog.View(ctx, req.View)
-	who, _ := s.Gate.Who(ctx)
-	if err == nil && (s.Catalog.Policy().RowSecurity(who, view.Name) || s.Sessions.ReadsStrictly(who)) {
-		return s.subscribeInSession(who, view.Name, after, seen, stream)
-	}
-	if err == nil {
-		err = s.Gate.Allow(ctx, access.Select, s.Gate.Relation(view.Name))
-	}
-	if err != nil {
-		return err
-	}
-	if err := s.Catalog.CheckNotLost(after); err != nil {
-		return err
-	}
-	named, err := subscribe.CheckResume(s.Catalog.Snapshot(), view.Name, after)
-	if err != nil {
-		return err
-	}
-	out := &subscribeOutput{stream: stream, warning: func() string { return s.Catalog.Snapshot().IncompleteWarning(view.ID) }}
-	out.schema, out.shown = view.Columns.Shown()
-	st, err := subscribeStatement(view.Name, after)
-	if err != nil {
-		return err
-	}
-	who.Name = cmp.Or(who.Name, authz.Anonymous) // as in a session, if authentication is off
-	running, err := s.Activity.Begin(ctx, activity.Client{Who: who, Protocol: session.ProtocolGRPC}, st, false)
-	if err != nil {
-		return err
-	}
-	defer running.End()
-	return running.Explain(s.Follower.Subscribe(running, view, after, 0, max(seen, named, s.Catalog.CreatedTick(view)), out))
-}
-
-// subscribeStatement returns the statement that is equivalent to a call of Subscribe.
-func subscribeStatement(view string, after ids.Tick) (*syntax.Subscribe, error) {
-	parsed, err := parser.Parse("SUBSCRIBE TO " + syntax.NameText(view))
-	if err != nil {
-		return nil, err
-	}
-	st := parsed[0].(*syntax.Subscribe)
-	st.AfterTick = uint64(after)
-	return st, nil
-}
-
-// subscribeInSession is Subscribe for a client to which row-level security applies, or whose role reads strictly.
-func (s *Service) subscribeInSession(who access.Identity, view string, after, seen ids.Tick, stream millracev1.Sql_SubscribeServer) error {
-	st, err := subscribeStatement(view, after)
-	if err != nil {
-		return err
-	}
-	sess, err := session.Resume(s.Sessions, who, seen, nil)
-	if err != nil {
-		return err
-	}
-	sub, err := session.Subscribe(stream.Context(), sess, st)
-	if sess.Close(); err != nil {
-		return err
-	}
-	out := &subscribeOutput{stream: stream, warning: sub.Warning}
-	out.schema, out.shown = sub.Columns.Shown()
-	return sub.Run(stream.Context(), out)
-}
-
-// subscribeOutput sends changes as responses of Subscribe.
-type subscribeOutput struct {
-	stream millracev1.Sql_SubscribeServer
-	schema record.Schema
-	shown  []int // the positions of schema's columns in the view
-	told   bool  // the schema has been sent
-
-	warning func() string
-}
-
-func (o *subscribeOutput) send(resp *millracev1.SubscribeResponse) error {
-	if !o.told {
-		resp.Schema = &millracev1.RowSchema{Columns: catalogcache.ColumnsOf(o.schema)}
-		o.told = true
-	}
-	resp.Warning = o.warning()
-	return o.stream.Send(resp)
-}
-
-func (o *subscribeOutput) Change(tick ids.Tick, d *record.Delta, last bool) error {
-	var encoder rowEncoder
-	var rows []byte
-	send := func(last bool) error {
-		resp := &millracev1.SubscribeResponse{Tick: uint64(tick), Last: last}
-		resp.ProtoReflect().SetUnknown(rows) // which are sent as they are
-		rows = nil
-		return o.send(resp)
-	}
-	if d != nil {
-		cols := d.Only(o.shown).Cols
-		for i := range d.N {
-			if rows = encoder.append(rows, cols, i, d.Weight(i)); len(rows) >= answerBytes || (i+1)%responseRows == 0 {
-				if err := send(false); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	if len(rows) == 0 && !last {
-		return nil
-	}
-	return send(last)
-}
-
-func (o *subscribeOutput) Progress(tick ids.Tick) error {
-	return o.send(&millracev1.SubscribeResponse{Tick: uint64(tick), Last: true})
 }

@@ -7,14 +7,14 @@ import (
 
 	"github.com/millrace/millrace/internal/access"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // The audit log names each command's action and object.
 func TestOriginOf(t *testing.T) {
 	for want, cmd := range map[string]*internalv1.Command{
-		"CREATE STREAM s": {Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: "s"}}}}},
-		"CREATE TABLE t":  {Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: "t"}}}}},
+		"CREATE STREAM s": {Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: "s"}}}}},
+		"CREATE TABLE t":  {Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: &internalv1.StreamDef{Stream: &streamv1.Stream{Name: "t"}}}}},
 		"CREATE VIEW v":   {Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: &internalv1.ViewDef{Name: "v"}}}},
 		"DROP SECRET pw":  {Op: &internalv1.Command_DropSecret{DropSecret: &internalv1.DropSecret{Name: "pw"}}},
 		"DROP TABLE t":    {Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Kind: internalv1.ObjectKind_OBJECT_KIND_TABLE, Names: []string{"t"}}}},

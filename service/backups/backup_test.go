@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // planOf returns a stored plan with one operator.
@@ -26,10 +27,10 @@ func planOf(t *testing.T, op plan.Op, retention int64) []byte {
 func TestViewsWithTrimmedLogs(t *testing.T) {
 	st := &internalv1.ClusterState{
 		Streams: []*internalv1.StreamDef{
-			{Stream: &millracev1.Stream{Id: 1}}, {Stream: &millracev1.Stream{Id: 2}}, {Stream: &millracev1.Stream{Id: 3, Topic: &millracev1.Topic{LaneOf: 2}}},
-			{Stream: &millracev1.Stream{Id: 4, PrimaryKey: []string{"k"}}},
+			{Stream: &streamv1.Stream{Id: 1}}, {Stream: &streamv1.Stream{Id: 2}}, {Stream: &streamv1.Stream{Id: 3, Topic: &millracev1.Topic{LaneOf: 2}}},
+			{Stream: &streamv1.Stream{Id: 4, PrimaryKey: []string{"k"}}},
 			// A second stream over topic 2, and its lane.
-			{Stream: &millracev1.Stream{Id: 6, Log: 2}}, {Stream: &millracev1.Stream{Id: 7, Log: 3, Topic: &millracev1.Topic{LaneOf: 6}}},
+			{Stream: &streamv1.Stream{Id: 6, Log: 2}}, {Stream: &streamv1.Stream{Id: 7, Log: 3, Topic: &millracev1.Topic{LaneOf: 6}}},
 		},
 		PlainViews: []*internalv1.PlainViewDef{{Id: 15, DependsOn: []uint64{1}}},
 		Views: []*internalv1.ViewDef{
@@ -82,7 +83,7 @@ func TestReadersThatNeedState(t *testing.T) {
 		reader := &internalv1.ViewDef{Id: 3, DependsOn: []uint64{2}, CreatedTick: 20, Plan: filter}
 		unrelated := &internalv1.ViewDef{Id: 4, DependsOn: []uint64{1}, StartNow: true, Plan: filter}
 		tt.change(input, reader)
-		st := &internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1}}}, Views: []*internalv1.ViewDef{input, reader, unrelated}}
+		st := &internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1}}}, Views: []*internalv1.ViewDef{input, reader, unrelated}}
 		if got := viewsWithState(st, nil); tt.needed && !slices.Equal(got, []uint64{2, 3}) || !tt.needed && len(got) > 0 {
 			t.Errorf("%s: the backup has the state of %v", name, got)
 		}
@@ -92,7 +93,7 @@ func TestReadersThatNeedState(t *testing.T) {
 func TestConcurrentChanges(t *testing.T) {
 	state := func(input uint64) *internalv1.ClusterState {
 		return &internalv1.ClusterState{
-			Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1}}}, Views: []*internalv1.ViewDef{{Id: 3, DependsOn: []uint64{input}}},
+			Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1}}}, Views: []*internalv1.ViewDef{{Id: 3, DependsOn: []uint64{input}}},
 		}
 	}
 	incomplete := func(stream uint64) []*internalv1.ArchivedLog {

@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 func TestPlanState(t *testing.T) {
 	// View 11 reads view 10, which reads stream 1. View 20 reads stream 2, which reads the log of stream 3. View 30 is the table of stream 4.
 	st := &internalv1.ClusterState{
 		ClusterId: "c", Partitions: []*internalv1.PartitionConfig{{}},
-		Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 2, Log: 3}}},
+		Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 2, Log: 3}}},
 		Views:   []*internalv1.ViewDef{{Id: 10, DependsOn: []uint64{1}}, {Id: 11, DependsOn: []uint64{10}}, {Id: 20, DependsOn: []uint64{2}}, {Id: 30, Table: 4}},
 	}
 	starts, floor, nextObject := map[uint64]uint64{1: 0, 3: 0, 4: 0}, uint64(100), uint64(40)

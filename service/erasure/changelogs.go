@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/syntax"
@@ -66,7 +66,7 @@ type retraction struct {
 }
 
 // eraseChangelog erases the retractions that the erasure has caused, and the earlier changes of those rows.
-func (d *derivation) eraseChangelog(ctx context.Context, def *millracev1.Stream, v *internalv1.ViewDef) error {
+func (d *derivation) eraseChangelog(ctx context.Context, def *streamv1.Stream, v *internalv1.ViewDef) error {
 	changed, complete := d.changeTicks(v)
 	appendOnly := d.c.Objects[ids.StreamID(v.Id)].Plan.IsAppendOnly()
 	caused := map[int64]bool{}
@@ -93,7 +93,7 @@ func (d *derivation) eraseChangelog(ctx context.Context, def *millracev1.Stream,
 }
 
 // findRetracted returns the retractions at some ticks, and the changes that led to the retracted rows. The sum of the other changes stays the same.
-func (d *derivation) findRetracted(ctx context.Context, def *millracev1.Stream, at map[int64]bool) (*positions, error) {
+func (d *derivation) findRetracted(ctx context.Context, def *streamv1.Stream, at map[int64]bool) (*positions, error) {
 	found, retracted := &positions{}, map[keyHash]*retraction{}
 	err := d.eachChange(ctx, def, func(c change) error {
 		if !c.retracts || !at[c.tick] {
@@ -127,7 +127,7 @@ type change struct {
 	keyed bool
 }
 
-func (d *derivation) eachChange(ctx context.Context, def *millracev1.Stream, visit func(change) error) error {
+func (d *derivation) eachChange(ctx context.Context, def *streamv1.Stream, visit func(change) error) error {
 	all, err := d.newSearch(def, "true")
 	if err != nil {
 		return err

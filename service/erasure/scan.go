@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/offsets"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -38,14 +38,14 @@ type position struct {
 // search is a query for records of one stream or log.
 type search struct {
 	run       Select
-	def       *millracev1.Stream
+	def       *streamv1.Stream
 	condition *syntax.Erase
 	from      syntax.FromItem
 	state     *internalv1.ClusterState // has the forced recoveries
 }
 
 // newSearch returns a search with a generated condition, and the privileges of the node.
-func (s *Service) newSearch(def *millracev1.Stream, condition string) (search, error) {
+func (s *Service) newSearch(def *streamv1.Stream, condition string) (search, error) {
 	parsed, err := parser.Parse("ERASE FROM " + syntax.Quoted(def.Name) + " WHERE " + condition)
 	if err != nil {
 		return search{}, err

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/storage"
@@ -31,7 +31,7 @@ type SQL interface {
 	// SelectAsNode implements Select.
 	SelectAsNode(ctx context.Context, q *syntax.Select, id uint64, emit func(*record.Delta) error) error
 	// DeleteKeys deletes rows of a table at one tick, which it returns. It runs the actions of foreign keys if it can, but checks no constraints.
-	DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error)
+	DeleteKeys(ctx context.Context, log *streamv1.Stream, keys [][]record.Value) (ids.Tick, error)
 	// Rebuild starts the replacement of a materialized view or alert, and of its dependents.
 	Rebuild(ctx context.Context, view uint64) error
 	// RecomputeErased is Rebuild for only those keys of the view that the erased records of some streams belong to. The result counts as computed

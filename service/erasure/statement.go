@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/sql"
@@ -75,7 +75,7 @@ func (f *finder) findRecords(ctx context.Context) error {
 }
 
 // matching returns the search for the statement's condition in its relation, or in a changelog of it.
-func (f *finder) matching(def *millracev1.Stream) search {
+func (f *finder) matching(def *streamv1.Stream) search {
 	s := search{f.st.Select, def, f.st.Erase, *f.st.Target(), f.Applied.State()}
 	if def.Id != f.st.Relation.Stream.Id {
 		s.from.Alias, s.from.Name, s.from.NameAt = syntax.TableName(&s.from), def.Name, -1
@@ -83,7 +83,7 @@ func (f *finder) matching(def *millracev1.Stream) search {
 	return s
 }
 
-func (f *finder) add(def *millracev1.Stream, found *positions) error {
+func (f *finder) add(def *streamv1.Stream, found *positions) error {
 	records, err := found.records(f.Applied.Snapshot(), def.Id)
 	f.erasure.Erased = append(f.erasure.Erased, records...)
 	return err

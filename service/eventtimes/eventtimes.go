@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Coordinator proposes changes of the catalog.
@@ -26,7 +26,7 @@ type Coordinator interface {
 
 // Logs reads the highest event times of a stream's partitions at a tick.
 type Logs interface {
-	EventTimes(ctx context.Context, stream *millracev1.Stream, tick ids.Tick) (map[uint32]int64, error)
+	EventTimes(ctx context.Context, stream *streamv1.Stream, tick ids.Tick) (map[uint32]int64, error)
 }
 
 // Deps is what a Recorder needs.
@@ -88,7 +88,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 	}
 }
 
-func (r *Recorder) record(ctx context.Context, s *millracev1.Stream, limit time.Duration) error {
+func (r *Recorder) record(ctx context.Context, s *streamv1.Stream, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	tick := catalog.UnrecordedWidening(s)

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -271,7 +272,7 @@ func (l *generatorLane) takenAt(tick ids.Tick) ids.Offset {
 }
 
 // append appends a batch to the log. The caller holds g.mu.
-func (l *generatorLane) append(g *Generator, def *millracev1.Stream, p ids.PartitionID, base ids.Offset, count uint32) {
+func (l *generatorLane) append(g *Generator, def *streamv1.Stream, p ids.PartitionID, base ids.Offset, count uint32) {
 	l.waiting = true
 	payload := formats.GeneratedPayload(count)
 	req := partition.AppendRequest{

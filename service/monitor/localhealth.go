@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // LocalHealth returns this node's facts for finding problems.
@@ -77,6 +77,6 @@ func troubled(st *internalv1.ConnectorStatus) bool {
 }
 
 // quietAfter returns how long a stream may go without records, or 0 for no limit.
-func quietAfter(s *millracev1.Stream) time.Duration {
+func quietAfter(s *streamv1.Stream) time.Duration {
 	return time.Duration(s.QuietAfterUs) * time.Microsecond
 }

@@ -74,16 +74,17 @@ type Deps struct {
 	Chores  *chores.Clock
 	Log     *slog.Logger
 
-	Tables     *systable.Store
-	SQL        Querier // searches for duplicate keys
-	Binder     Binder
-	Coord      Ticks
-	Views      ChangeRetention
-	Changelogs Changelogs
-	Written    Writes
-	Gateway    *reading.Gateway
-	Follower   *subscribe.Follower
-	Records    *logreader.Reader
+	Tables      *systable.Store
+	SQL         Querier // searches for duplicate keys
+	Binder      Binder
+	Coord       Ticks
+	Views       ChangeRetention
+	Changelogs  Changelogs
+	Subscribers Subscribers
+	Written     Writes
+	Gateway     *reading.Gateway
+	Follower    *subscribe.Follower
+	Records     *logreader.Reader
 
 	StatementTimeout time.Duration // how long a read waits for its tick
 	MaxStaleness     time.Duration // of a tick that is read
@@ -103,6 +104,7 @@ type Runner struct {
 	tasks  map[uint64]*sinkTask // by sink
 	taken  map[uint64]ids.Tick  // by sink, the last known tick of its target
 	logged map[uint64]ids.Tick  // the same for changelogs, by stream
+	held   map[string]ids.Tick  // by the name of a view, the lowest tick of its named subscribers; nil until they have been read
 }
 
 // sinkTask is a sink that runs on this node.
@@ -150,6 +152,9 @@ func (r *Runner) Run(ctx context.Context) error {
 				r.Configure(c)
 			}
 		case <-look.C:
+			if c != nil && r.Startup.CaughtUp() && hasSubscribers(c) {
+				r.refreshSubscribers(ctx, c)
+			}
 			if c != nil && r.Startup.CaughtUp() && (len(r.readers(c)) > 0 || len(r.taken) > 0) {
 				r.refreshProgress(ctx, c)
 			}
@@ -273,7 +278,7 @@ func (r *Runner) retainChanges(c *catalogcache.Snapshot) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	low := map[ids.StreamID]ids.Tick{}
-	for _, reader := range r.readers(c) {
+	for _, reader := range append(r.readers(c), r.subscribed(c)...) {
 		if at, ok := low[reader.view]; !ok || reader.taken < at {
 			low[reader.view] = reader.taken
 		}
@@ -289,7 +294,7 @@ func (r *Runner) retainChanges(c *catalogcache.Snapshot) {
 	r.Views.KeepChanges(low)
 }
 
-// durableReader is a sink or a changelog.
+// durableReader is a sink, a changelog, or the named subscribers of a view.
 type durableReader struct {
 	view           ids.StreamID
 	created, taken ids.Tick
@@ -308,11 +313,11 @@ func (r *Runner) readers(c *catalogcache.Snapshot) (out []durableReader) {
 	return out
 }
 
-// Lags reports whether a sink or changelog of a view, or of its successor, may not have written a tick yet.
+// Lags reports whether a sink, changelog or named subscriber of a view, or of its successor, may not have written a tick yet.
 func (r *Runner) Lags(c *catalogcache.Snapshot, view uint64, tick ids.Tick) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.readers(c), func(reader durableReader) bool {
+	return slices.ContainsFunc(append(r.readers(c), r.subscribed(c)...), func(reader durableReader) bool {
 		return reader.view == ids.StreamID(c.Newest(view)) && max(reader.taken, reader.created) < tick
 	})
 }

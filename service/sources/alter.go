@@ -5,13 +5,13 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // alterStatement returns the ALTER TABLE that lets a table hold the upstream columns, or "" if it holds them already or cannot be altered to.
-func alterStatement(table *millracev1.Stream, upstream record.Schema) (string, error) {
+func alterStatement(table *streamv1.Stream, upstream record.Schema) (string, error) {
 	have, name := catalogcache.SchemaOf(table.Columns), syntax.NameText(table.Name)
 	var actions []string
 	for _, f := range upstream {

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/sourcerow"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/ring"
 )
 
@@ -20,7 +21,7 @@ var builders = sync.Pool{New: func() any { return new(recordbatch.Builder) }}
 
 // batches distributes the records of a stream over its partitions.
 type batches struct {
-	stream     *millracev1.Stream
+	stream     *streamv1.Stream
 	partitions int
 	layout     *sourcerow.Layout // of the binary rows; nil if there are none. It changes only while no batch is open.
 	keyless    int               // the partition of records without a key, until its batch is closed
@@ -28,7 +29,7 @@ type batches struct {
 	closed     map[int][]commits.Batch
 }
 
-func newBatches(stream *millracev1.Stream, partitions int) *batches {
+func newBatches(stream *streamv1.Stream, partitions int) *batches {
 	return &batches{stream: stream, partitions: partitions, open: map[int]*recordbatch.Builder{}, closed: map[int][]commits.Batch{}}
 }
 

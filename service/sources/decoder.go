@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/sourcerow"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -23,7 +23,7 @@ type rowDecoder struct {
 	onDead  formats.DeadFunc
 }
 
-func newRowDecoder(stream *millracev1.Stream, columns []string) (*rowDecoder, error) {
+func newRowDecoder(stream *streamv1.Stream, columns []string) (*rowDecoder, error) {
 	decoder, err := dataflow.NewDecoder(stream, columns)
 	if err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/sourcerow"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -18,7 +18,7 @@ import (
 // encoder validates the records of one stream or table and turns them into batches.
 type encoder struct {
 	w       *writer
-	stream  *millracev1.Stream
+	stream  *streamv1.Stream
 	columns record.Schema
 	table   bool
 	compact bool // the stream requires keys

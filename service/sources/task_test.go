@@ -6,7 +6,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 type waiting time.Duration
@@ -15,7 +15,7 @@ func (w waiting) Waits() time.Duration { return time.Duration(w) }
 
 // A source that has waited long for an answer is neither running nor caught up.
 func TestNoAnswer(t *testing.T) {
-	task := &task{status: newStatus(&Job{Targets: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 7}}}})}
+	task := &task{status: newStatus(&Job{Targets: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 7}}}})}
 	task.status.setLag("changes", lag{})
 	task.health.Set(connect.Running)
 	for _, c := range []struct {

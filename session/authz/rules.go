@@ -263,7 +263,7 @@ func (pr *Principal) mayDrop(st *syntax.Drop) error {
 }
 
 // shownToMonitors lists the SHOW statements about the whole cluster, which require pg_monitor.
-var shownToMonitors = []string{"nodes", "problems", "groups", "group", "backups", "usage", "resource groups"}
+var shownToMonitors = []string{"nodes", "problems", "groups", "group", "subscribers", "backups", "usage", "resource groups"}
 
 func (pr *Principal) mayShow(st *syntax.Show) error {
 	if slices.Contains(shownToMonitors, st.What) {

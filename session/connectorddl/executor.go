@@ -29,6 +29,8 @@ type Sources interface {
 type Cluster interface {
 	// RetryConnector restarts a source or sink that waits for its next attempt.
 	RetryConnector(ctx context.Context, object uint64)
+	// RequireUpgrade rejects a feature that a node of the cluster does not support yet.
+	RequireUpgrade(feature string) error
 	QueryClient(ids.NodeID) (internalv1.QueryClient, error)
 }
 

@@ -278,6 +278,11 @@ func (ex *Executor) checkSink(ctx context.Context, st *syntax.CreateSink, def *i
 	if b.connector.OpenSink == nil {
 		return st.Connector.Fail("connector", "CREATE STREAM or TABLE ... WITH (connector = '"+b.connector.Type+"', ...) reads it", "connector %s cannot be used as a sink", b.connector.Type)
 	}
+	if b.connector.Type == "kafka" && slices.ContainsFunc([]string{"format", "proto", "descriptor"}, b.options.Has) {
+		if err := ex.cluster.RequireUpgrade("the format of a Kafka sink"); err != nil {
+			return err
+		}
+	}
 	def.Connector = b.def
 	spec, err := ex.binder.SinkSpec(ex.catalog.Snapshot(), def, reads, b.options)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
@@ -181,7 +182,7 @@ func checkReferencedTables(c *catalogcache.Snapshot, keys *define.DeclaredKeys) 
 }
 
 // columnChange converts a change to its catalog form. The DEFAULT of a new column is evaluated once, for all existing records.
-func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch define.ColumnChange) (*internalv1.ColumnChange, error) {
+func (al *Alterer) columnChange(ctx context.Context, def *streamv1.Stream, ch define.ColumnChange) (*internalv1.ColumnChange, error) {
 	out := &internalv1.ColumnChange{Column: ch.Column, Lenient: ch.Lenient}
 	switch {
 	case ch.Add != nil:
@@ -250,7 +251,7 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 }
 
 // checkEncodable returns the errors that only the codec can detect, such as a protobuf message without a field for a new column.
-func checkEncodable(def *millracev1.Stream, col *millracev1.Column) error {
+func checkEncodable(def *streamv1.Stream, col *millracev1.Column) error {
 	next, err := formats.NewSchema(def, func(s *millracev1.Schema) error {
 		s.Columns, s.Checks = []*millracev1.Column{proto.CloneOf(col)}, nil
 		return nil

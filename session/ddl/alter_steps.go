@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -101,7 +102,7 @@ func (a *alteration) stageColumns() error {
 		}
 	}
 	if len(a.staged) > 0 && a.cmd.Message != "" { // the new protobuf message comes with the staged columns, while all old ones exist
-		_, err := formats.NewEncoder(&millracev1.Stream{Format: formats.Protobuf, Columns: a.table.Stream.Columns, DescriptorSet: a.cmd.DescriptorSet, Message: a.cmd.Message})
+		_, err := formats.NewEncoder(&streamv1.Stream{Format: formats.Protobuf, Columns: a.table.Stream.Columns, DescriptorSet: a.cmd.DescriptorSet, Message: a.cmd.Message})
 		if err != nil {
 			return fault.Wrap(fault.Unsupported, err, "drop or change the existing columns in a statement of their own first")
 		}

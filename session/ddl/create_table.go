@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/jobs"
@@ -69,7 +70,7 @@ func (ex *Executor) CreateStream(ctx context.Context, st *syntax.CreateStream, o
 		if err := ex.auth.CheckNotInternal(ctx, st.Topic()); err != nil { // the stream would allow writes to the topic
 			return "", err
 		}
-		if _, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*millracev1.Stream, error) { return def, define.ReadTopic(st, def, c) }); err != nil {
+		if _, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*streamv1.Stream, error) { return def, define.ReadTopic(st, def, c) }); err != nil {
 			return "", err
 		}
 	}
@@ -207,7 +208,7 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 		return "", err
 	}
 	var fill string
-	def, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (def *millracev1.Stream, err error) {
+	def, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (def *streamv1.Stream, err error) {
 		def, fill, err = define.PlanTableAs(st, c)
 		return def, err
 	})

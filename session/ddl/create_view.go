@@ -206,6 +206,11 @@ func (ex *Executor) definition(ctx context.Context, st *syntax.CreateView, text 
 	if err := runnable(st.Name, v.plan); err != nil {
 		return nil, err
 	}
+	if alert == nil {
+		if err := ex.checkTopicMessage(st.Name, text, v.plan.Output); err != nil {
+			return nil, err
+		}
+	}
 	encoded, err := plan.Marshal(v.plan)
 	if err != nil {
 		return nil, fault.Wrap(fault.Internal, err, "plan of %q", st.Name)

@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/erasure"
 	"github.com/millrace/millrace/service/jobs"
@@ -89,7 +89,7 @@ func (ex *Executor) deleteReturning(ctx context.Context, st *syntax.Delete, rows
 }
 
 // erasable returns the target of a statement, and the stream or table that has its records.
-func (ex *Executor) erasable(ctx context.Context, st *syntax.Erase) (*sql.Object, *millracev1.Stream, error) {
+func (ex *Executor) erasable(ctx context.Context, st *syntax.Erase) (*sql.Object, *streamv1.Stream, error) {
 	from := st.Target()
 	o, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.Object, error) {
 		if o, ok := sql.FindRelation(st.Src, c, from.NameAt, from.Name); ok && from.System == "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
 )
@@ -114,7 +115,7 @@ func suspicions(c *catalogcache.Snapshot, o *sql.Object) (out []suspicion) {
 }
 
 // firstVersion returns a column as it was defined at first, and whether an ALTER added it.
-func firstVersion(s *millracev1.Stream, col *millracev1.Column) (first *millracev1.Column, added bool) {
+func firstVersion(s *streamv1.Stream, col *millracev1.Column) (first *millracev1.Column, added bool) {
 	for i, schema := range s.Schemas {
 		if at := slices.IndexFunc(schema.Columns, func(c *millracev1.Column) bool { return c.Number == col.Number }); at >= 0 {
 			return schema.Columns[at], i > 0

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/protobuf"
@@ -41,7 +42,7 @@ func optionValue(st *syntax.AlterColumns, name string) string {
 }
 
 // requestedMessage returns the message that a statement sets, or nil.
-func (sb *subjects) requestedMessage(ctx context.Context, st *syntax.AlterColumns, def *millracev1.Stream) (*messageVersion, error) {
+func (sb *subjects) requestedMessage(ctx context.Context, st *syntax.AlterColumns, def *streamv1.Stream) (*messageVersion, error) {
 	set, err := define.DescriptorOf(st.Src, st.Options)
 	subject, name := optionValue(st, syntax.OptionSubject), optionValue(st, syntax.OptionMessage)
 	switch {
@@ -72,7 +73,7 @@ func (sb *subjects) latestDescriptor(ctx context.Context, subject, relation stri
 }
 
 // withRenamedFields returns a statement that also renames the columns whose fields the next message has renamed.
-func withRenamedFields(st *syntax.AlterColumns, def *millracev1.Stream, next *protobuf.Message) (*syntax.AlterColumns, error) {
+func withRenamedFields(st *syntax.AlterColumns, def *streamv1.Stream, next *protobuf.Message) (*syntax.AlterColumns, error) {
 	current, err := formats.MessageOf(def)
 	if err != nil {
 		return nil, err
@@ -126,8 +127,8 @@ func (sb *subjects) planMessage(ctx context.Context, a *alteration, next *messag
 }
 
 // checkColumns returns an error unless the columns of a definition match a message.
-func checkColumns(def *millracev1.Stream, m *messageVersion) error {
-	_, err := formats.NewEncoder(&millracev1.Stream{Name: def.Name, Format: formats.Protobuf, Columns: formats.Stored(def).Columns, DescriptorSet: m.set, Message: m.Name()})
+func checkColumns(def *streamv1.Stream, m *messageVersion) error {
+	_, err := formats.NewEncoder(&streamv1.Stream{Name: def.Name, Format: formats.Protobuf, Columns: formats.Stored(def).Columns, DescriptorSet: m.set, Message: m.Name()})
 	if errors.Is(err, protobuf.ErrNoField) {
 		return fault.SQL(fault.Invalid, syntax.StateNoColumn, "%v; set a version of the message that has the field or reserves its name, or drop the column", err)
 	}
@@ -135,7 +136,7 @@ func checkColumns(def *millracev1.Stream, m *messageVersion) error {
 }
 
 // checkMessageChange returns an error if a message would misread the records of any version that a definition has had.
-func checkMessageChange(def *millracev1.Stream, next *protobuf.Message) error {
+func checkMessageChange(def *streamv1.Stream, next *protobuf.Message) error {
 	history := slices.DeleteFunc(slices.Clone(def.Schemas), func(s *millracev1.Schema) bool { return s.Message == "" })
 	if len(history) == 0 {
 		history = []*millracev1.Schema{{DescriptorSet: def.DescriptorSet, Message: def.Message}}

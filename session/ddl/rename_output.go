@@ -22,6 +22,9 @@ func (ex *Executor) planRename(ctx context.Context, c *catalogcache.Snapshot, vi
 	if err == nil {
 		_, err = ex.alter.readersOfColumns(c, view.Name, []define.ColumnChange{{Column: from, Rename: to}})
 	}
+	if err == nil && messageOptions(view.Text) != "" {
+		err = fault.SQL(fault.Conflict, "55006", "the columns of %q must match its protobuf message; change both with CREATE OR REPLACE", view.Name)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
@@ -55,8 +56,8 @@ func (sb *subjects) fromSubject(ctx context.Context, st *syntax.CreateStream, ke
 	}
 	topic := st.Name
 	if st.Topic() != "" {
-		def := &millracev1.Stream{}
-		if _, err := resolve.Plan(ctx, sb.names, func(c sql.Catalog) (*millracev1.Stream, error) { return def, define.ReadTopic(st, def, c) }); err != nil {
+		def := &streamv1.Stream{}
+		if _, err := resolve.Plan(ctx, sb.names, func(c sql.Catalog) (*streamv1.Stream, error) { return def, define.ReadTopic(st, def, c) }); err != nil {
 			return nil, nil, err
 		}
 		topic = sb.catalog.Snapshot().NameOf(def.Log)
@@ -114,7 +115,7 @@ func withSubject(st *syntax.CreateStream, subject *Subject, key []string) (*synt
 }
 
 // pinSubject gives an Avro definition its reader and writer schema. Without a subject, SQL writes with a schema that is generated from the columns.
-func (sb *subjects) pinSubject(ctx context.Context, def *millracev1.Stream, subject *Subject) error {
+func (sb *subjects) pinSubject(ctx context.Context, def *streamv1.Stream, subject *Subject) error {
 	if def.Format != formats.Avro {
 		return nil
 	}
@@ -182,7 +183,7 @@ func (sb *subjects) refreshAvro(ctx context.Context, cmd *internalv1.AlterColumn
 }
 
 // applyToColumns gives def the names and types that its columns will have, and reports whether they change. The applier validates the changes.
-func applyToColumns(def *millracev1.Stream, changes []*internalv1.ColumnChange) (changed bool) {
+func applyToColumns(def *streamv1.Stream, changes []*internalv1.ColumnChange) (changed bool) {
 	def.Schemas = nil
 	index := func(name string) int {
 		return slices.IndexFunc(def.Columns, func(c *millracev1.Column) bool { return c.Name == name })

@@ -76,7 +76,8 @@ func (ex *Executor) warnIfNotReset(name string, out result.Output) error {
 func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
 	inputs := depgraph.InputsOf(def)
 	switch {
-	case old.StartNow != def.StartNow, old.HistoryUs != def.HistoryUs, catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def),
+	case old.StartNow != def.StartNow, old.HistoryUs != def.HistoryUs, messageOptions(old.Sql) != messageOptions(def.Sql),
+		catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def),
 		!slices.EqualFunc(depgraph.InputsOf(old), inputs, func(was, is uint64) bool { return c.Newest(was) == is }),
 		!slices.EqualFunc(old.Columns, def.Columns, func(a, b *millracev1.Column) bool { return a.Name == b.Name }):
 		return false

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -50,7 +50,7 @@ func NewService(node ids.NodeID, catalog *catalogcache.Applied, streams Streams,
 func (sv *Service) QueueUsage() float64 { return sv.hub.Usage() }
 
 // notifications returns the stream, and creates it on first use.
-func (sv *Service) notifications(ctx context.Context) (*millracev1.Stream, error) {
+func (sv *Service) notifications(ctx context.Context) (*streamv1.Stream, error) {
 	if c := sv.catalog.Snapshot(); c.Internal(c.ByName[internaltable.Notifications]) {
 		return c.ByName[internaltable.Notifications].Stream, nil
 	}

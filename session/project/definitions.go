@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/sql"
@@ -109,7 +110,7 @@ func relationDefinition(c *catalogcache.Snapshot, o *sql.Object) (string, error)
 }
 
 // comesFromDomain reports whether a table has a CHECK constraint because of the type of a column.
-func comesFromDomain(c *catalogcache.Snapshot, table *millracev1.Stream, check *millracev1.Check) bool {
+func comesFromDomain(c *catalogcache.Snapshot, table *streamv1.Stream, check *millracev1.Check) bool {
 	return slices.ContainsFunc(table.Columns, func(column *millracev1.Column) bool {
 		domain := c.Types[column.UserType]
 		return domain != nil && slices.ContainsFunc(domain.Checks, func(d *millracev1.Check) bool {

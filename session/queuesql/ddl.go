@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
@@ -192,6 +193,6 @@ func expiredChangesWarning(c *catalogcache.Snapshot, q *internalv1.QueueDef, now
 }
 
 // mayHaveExpired reports whether retention may have removed a record of a stream between two ticks.
-func mayHaveExpired(s *millracev1.Stream, since, now uint64) bool {
+func mayHaveExpired(s *streamv1.Stream, since, now uint64) bool {
 	return s.RetentionBytes > 0 || s.RetentionUs > 0 && int64(now)-int64(since) > s.RetentionUs
 }

@@ -44,7 +44,7 @@ func receivedColumnsOf(st *syntax.Receive, stream *internalv1.StreamDef) (c rece
 	optional := slices.DeleteFunc(slices.Concat(listed, hidden), func(f record.Field) bool {
 		return f.Name == sql.JobState || f.Name == sql.JobDueAt || f.Name == sql.JobAttempt
 	})
-	asked := slices.DeleteFunc(slices.Clone(optional), func(f record.Field) bool {
+	asked := slices.DeleteFunc(slices.Concat(optional, record.Schema{{Name: sql.JobValue, Type: record.Bytea}}), func(f record.Field) bool {
 		return !slices.ContainsFunc(st.Returning, func(r syntax.ReturnedColumn) bool { return r.Name == f.Name })
 	})
 	c.decoded = slices.Concat(c.declared, asked, deliveryColumns)
@@ -140,7 +140,15 @@ func (ex *Executor) awaitRows(ctx context.Context, queue uint64, columns receive
 			ex.Reader.Advance(jobs[i].Tick)
 		}
 		if len(jobs) > 0 {
-			if rows, err := ex.rowsOf(ctx, q, columns, jobs); err != nil || rows.N > 0 {
+			rows, err := ex.rowsOf(ctx, q, columns, jobs)
+			// Policies do not cover the fields that have no column, and the records of a change stream are internal.
+			if at := columns.output.Index(sql.JobValue); err == nil && at >= 0 && (filtered || c.Streams[ids.StreamID(q.Stream)].ForQueue) {
+				rows.Cols[at] = record.NewColumn(record.Bytea, rows.N)
+				for range rows.N {
+					rows.Cols[at].AppendNull()
+				}
+			}
+			if err != nil || rows.N > 0 {
 				return rows, err
 			}
 			continue

@@ -116,6 +116,8 @@ func describedType(name string) record.Type {
 		return record.Text
 	case sql.JobDueAt, sql.JobLockedUntil:
 		return record.TimestampTZ
+	case sql.JobValue:
+		return record.Bytea
 	}
 	return record.BigInt
 }
@@ -152,6 +154,8 @@ func describer(name string, now int64) func(*record.Column, *queues.Job) {
 		return func(c *record.Column, j *queues.Job) { c.AppendInt(int64(j.Offset)) }
 	case sql.JobRevision:
 		return func(c *record.Column, j *queues.Job) { c.AppendInt(int64(j.Selected().Revision)) }
+	case sql.JobValue:
+		return func(c *record.Column, j *queues.Job) { c.AppendBytes(j.Record.Value) }
 	case colReceipt:
 		return func(c *record.Column, j *queues.Job) { c.AppendString(j.Stamped(j.Tick)) }
 	}

@@ -40,6 +40,7 @@ type Lists struct {
 	Queues     Queues
 	Rules      Rules
 
+	Subscribers   Subscribers
 	Verifications Verifications
 }
 

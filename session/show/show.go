@@ -27,6 +27,8 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t, err = ex.showGroups(ctx)
 	case "group":
 		t, err = ex.showGroup(ctx, st.Name)
+	case "subscribers":
+		t, err = ex.showSubscribers(ctx)
 	case "views":
 		t, err = ex.showViews(ctx)
 	case "indexes":
@@ -139,6 +141,8 @@ func showFields(what string) record.Schema {
 			{Name: "verified_at", Type: record.TimestampTZ}, result.Text("verification")}
 	case "indexes":
 		return record.Schema{result.Text("name"), result.Text("relation"), result.Text("columns"), result.Text("state"), result.BigInt("bytes")}
+	case "subscribers":
+		return subscribersFields
 	case "nodes":
 		return nodesFields
 	case "backups":

@@ -8,11 +8,12 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/sample"
 )
 
 // write appends records to a stream, at COMMIT when a transaction is open.
-func (wr *Writer) write(ctx context.Context, stream *millracev1.Stream, records []*millracev1.Record) error {
+func (wr *Writer) write(ctx context.Context, stream *streamv1.Stream, records []*millracev1.Record) error {
 	if wr.tc.tx.status == txIdle {
 		return wr.AppendRecords(ctx, stream.Name, records)
 	}

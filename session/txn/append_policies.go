@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
@@ -19,7 +19,7 @@ import (
 )
 
 // CheckBatch returns an error unless all records of a batch satisfy the INSERT policies of a stream. raw and m are as for formats.Decoder.Decode.
-func (wr *Writer) CheckBatch(ctx context.Context, stream *millracev1.Stream, raw []byte, m formats.Meta) error {
+func (wr *Writer) CheckBatch(ctx context.Context, stream *streamv1.Stream, raw []byte, m formats.Meta) error {
 	var o *sql.Object
 	var columns []string
 	check, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (check *dml.PolicyCheck, err error) {

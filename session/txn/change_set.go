@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -65,7 +66,7 @@ func (r *changedRow) size() int {
 
 // streamChanges holds the records that a transaction appends to one stream.
 type streamChanges struct {
-	stream  *millracev1.Stream
+	stream  *streamv1.Stream
 	records []*millracev1.Record
 }
 
@@ -172,7 +173,7 @@ func (t *tableChanges) index(r *changedRow) {
 }
 
 // append adds records for a stream.
-func (c *changeSet) append(stream *millracev1.Stream, records []*millracev1.Record) {
+func (c *changeSet) append(stream *streamv1.Stream, records []*millracev1.Record) {
 	s := c.appendedTo(stream.Id)
 	if s == nil {
 		s = &streamChanges{stream: stream}

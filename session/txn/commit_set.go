@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // commitSet is everything that a transaction commits.
@@ -24,7 +24,7 @@ type commitSet struct {
 }
 
 // AddRow is commits.Set.AddRow. key and value must not change afterwards.
-func (c *commitSet) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
+func (c *commitSet) AddRow(table *streamv1.Stream, since ids.Tick, key, value []byte) error {
 	if len(c.rows) < commits.MaxMemberRows {
 		c.rows = append(c.rows, commits.Row{Table: table, Since: since, Key: key, Value: value})
 	}
@@ -35,7 +35,7 @@ func (en *Engine) newCommitSet() *commitSet {
 	return &commitSet{Set: commits.NewSet(en.catalog, en.appender), en: en}
 }
 
-func (c *commitSet) addRows(table *millracev1.Stream, since ids.Tick, rows []keyValue) error {
+func (c *commitSet) addRows(table *streamv1.Stream, since ids.Tick, rows []keyValue) error {
 	for _, r := range rows {
 		if err := c.AddRow(table, since, r.key, r.value); err != nil {
 			return err

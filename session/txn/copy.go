@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/resolve"
@@ -24,7 +25,7 @@ import (
 type CopyTarget struct {
 	wr       *Writer
 	object   *sql.Object
-	stream   *millracev1.Stream // the stream, or the log of the table
+	stream   *streamv1.Stream // the stream, or the log of the table
 	enc      *formats.Encoder
 	all      record.Schema // all columns of the relation
 	given    record.Schema // the columns that COPY lists, in its order
@@ -43,7 +44,7 @@ const copyAhead = 3
 func (t *CopyTarget) Columns() record.Schema { return t.given }
 
 // copyObject returns the relation on which COPY needs INSERT.
-func copyObject(def *millracev1.Stream) access.Object {
+func copyObject(def *streamv1.Stream) access.Object {
 	if len(def.PrimaryKey) > 0 {
 		return access.Object{Class: access.Relation, Name: def.Name, Kind: "table"}
 	}

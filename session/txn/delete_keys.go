@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -17,7 +17,7 @@ import (
 
 // DeleteKeys deletes rows of a table at one tick, which it returns. It checks neither privileges nor constraints. It runs the actions of
 // foreign keys, unless one of them fails permanently.
-func (wr *Writer) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error) {
+func (wr *Writer) DeleteKeys(ctx context.Context, log *streamv1.Stream, keys [][]record.Value) (ids.Tick, error) {
 	if len(wr.catalog.Snapshot().Referrers[ids.StreamID(log.Id)]) > 0 {
 		if tick, err := wr.deleteWithActions(ctx, log, keys); err == nil || !failsOnRows(err) {
 			return tick, err
@@ -41,7 +41,7 @@ func failsOnRows(err error) bool {
 	return ok && slices.ContainsFunc([]string{"22", "23", "53200", "54"}, func(class string) bool { return strings.HasPrefix(f.GetSQLState(), class) })
 }
 
-func (wr *Writer) deleteWithActions(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error) {
+func (wr *Writer) deleteWithActions(ctx context.Context, log *streamv1.Stream, keys [][]record.Value) (ids.Tick, error) {
 	table, err := wr.catalog.Snapshot().CurrentTable(log.Id)
 	if err != nil {
 		return 0, err

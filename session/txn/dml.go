@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -88,7 +88,7 @@ func (c *changeStatement) takeTurn(ctx context.Context) (done func(), err error)
 }
 
 // insertRows inserts the rows of COPY, which have the columns of log, into its table. number lists the identity columns that need values.
-func (wr *Writer) insertRows(ctx context.Context, log *millracev1.Stream, rows *record.Delta, number []int) error {
+func (wr *Writer) insertRows(ctx context.Context, log *streamv1.Stream, rows *record.Delta, number []int) error {
 	table := log.Name
 	plan := func(c sql.Catalog) (*dml.Change, error) {
 		o, ok := c.Lookup(table)
@@ -115,7 +115,7 @@ func (wr *Writer) insertRows(ctx context.Context, log *millracev1.Stream, rows *
 var errOtherColumns = errors.New("the table's columns have changed")
 
 // sameLayout reports whether two definitions of a table have the same columns in the same positions, whatever their names.
-func sameLayout(a, b *millracev1.Stream) bool {
+func sameLayout(a, b *streamv1.Stream) bool {
 	if a.Id != b.Id || len(a.Columns) != len(b.Columns) {
 		return false
 	}

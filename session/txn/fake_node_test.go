@@ -30,6 +30,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -281,7 +282,7 @@ func (n *fakeNode) storeBatch(b *millracev1.Batch) {
 }
 
 // Send implements commits.Sender.
-func (n *fakeNode) Send(ctx context.Context, _ *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error)) {
+func (n *fakeNode) Send(ctx context.Context, _ *streamv1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error)) {
 	res, err := n.Commit(ctx, seen, []commits.Write{w})
 	done(&millracev1.Appended{Tick: uint64(res.Tick)}, err)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -134,7 +135,7 @@ var errDependencies = fault.SQL(fault.Conflict, "40001", "could not serialize ac
 	WithReason("SERIALIZATION_FAILURE")
 
 // appendSerialized appends the records of a serializable INSERT that read at the snapshot's tick. again reports a conflict.
-func (wr *Writer) appendSerialized(ctx context.Context, stream *millracev1.Stream, records []*millracev1.Record, snap *reading.Snapshot) (again bool, err error) {
+func (wr *Writer) appendSerialized(ctx context.Context, stream *streamv1.Stream, records []*millracev1.Record, snap *reading.Snapshot) (again bool, err error) {
 	tick, err := wr.applyPlaced(ctx, func(set *commitSet) error {
 		return errors.Join(set.AddRecords(stream, records), set.serialize(readBy(snap), snap.Tick))
 	})

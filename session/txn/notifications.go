@@ -5,23 +5,24 @@ import (
 	"sync"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // outbox holds the notifications of the running statement. It has a mutex because a cursor's query can add some while the session runs another
 // statement.
 type outbox struct {
 	mu      sync.Mutex
-	to      *millracev1.Stream
+	to      *streamv1.Stream
 	records []*millracev1.Record
 }
 
-func (n *outbox) add(to *millracev1.Stream, r *millracev1.Record) {
+func (n *outbox) add(to *streamv1.Stream, r *millracev1.Record) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.to, n.records = to, append(n.records, r)
 }
 
-func (n *outbox) take() (to *millracev1.Stream, records []*millracev1.Record) {
+func (n *outbox) take() (to *streamv1.Stream, records []*millracev1.Record) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	records, n.records = n.records, nil
@@ -51,7 +52,7 @@ func (tc *Controller) FlushNotifications(ctx context.Context) error {
 }
 
 // notify adds notifications, without duplicates.
-func (c *changeSet) notify(to *millracev1.Stream, records []*millracev1.Record) {
+func (c *changeSet) notify(to *streamv1.Stream, records []*millracev1.Record) {
 	if c.notified == nil {
 		c.notified = map[string]bool{}
 	}
@@ -73,7 +74,7 @@ type Subscription struct {
 }
 
 // AddNotification queues a notification of the running statement.
-func (tc *Controller) AddNotification(stream *millracev1.Stream, r *millracev1.Record) {
+func (tc *Controller) AddNotification(stream *streamv1.Stream, r *millracev1.Record) {
 	tc.outbox.add(stream, r)
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -95,12 +95,12 @@ func (c *changeStatement) numberSource(at int) uint64 {
 }
 
 // columnNumber returns the number that identifies a column through renames. Until the first ALTER, that is its position.
-func columnNumber(log *millracev1.Stream, at int) uint32 {
+func columnNumber(log *streamv1.Stream, at int) uint32 {
 	return cmp.Or(log.Columns[at].Number, uint32(at+1))
 }
 
 // columnWithNumber returns the position of a column, or -1.
-func columnWithNumber(log *millracev1.Stream, number uint32) int {
+func columnWithNumber(log *streamv1.Stream, number uint32) int {
 	for at := range log.Columns {
 		if columnNumber(log, at) == number {
 			return at

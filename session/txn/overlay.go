@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -164,7 +164,7 @@ type ownReader struct {
 	to    *reading.PartitionScan
 }
 
-func newOwnReader(def *millracev1.Stream, columns []string, to *reading.PartitionScan) (*ownReader, error) {
+func newOwnReader(def *streamv1.Stream, columns []string, to *reading.PartitionScan) (*ownReader, error) {
 	dec, err := dataflow.NewDecoder(def, columns)
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -225,7 +226,7 @@ func (x *alteration) add(a syntax.ColumnAction, ch *ColumnChange) error {
 	ch.Later = ch.Later || a.Generated != "" || a.Identity != 0
 	field := record.Field{Name: a.Name, Type: a.Type, Declared: a.Limit}
 	if a.Def != "" && !ch.Later {
-		one := &sql.Object{Kind: x.obj.Kind, Functions: x.s.Src.Functions(), Columns: record.Schema{field}, Stream: &millracev1.Stream{Columns: []*millracev1.Column{ch.Add}}}
+		one := &sql.Object{Kind: x.obj.Kind, Functions: x.s.Src.Functions(), Columns: record.Schema{field}, Stream: &streamv1.Stream{Columns: []*millracev1.Column{ch.Add}}}
 		var err error
 		if ch.Fill, err = dml.PlanDefaults(one, nil); err != nil {
 			return err

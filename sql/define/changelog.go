@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
@@ -25,7 +26,7 @@ const (
 const ChangelogReplaced = `"_changelog_replaced":true,`
 
 // ChangelogStream returns the definition of a stream for the changes of a relation. columns are the relation's.
-func ChangelogStream(name string, of *sql.Object, columns []*millracev1.Column) (*millracev1.Stream, error) {
+func ChangelogStream(name string, of *sql.Object, columns []*millracev1.Column) (*streamv1.Stream, error) {
 	parsed, err := parser.Parse("CREATE STREAM changes (" + ChangelogOp + " SMALLINT, " + ChangelogTime + " TIMESTAMPTZ, " + ChangelogRowID + " BIGINT)")
 	if err != nil {
 		return nil, err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/parser"
@@ -85,7 +86,7 @@ func renamedCheck(src *syntax.Source, c *millracev1.Check, table string, columns
 }
 
 // tableChecks makes the definitions of a table's constraints.
-func tableChecks(t *syntax.CreateTable, out *millracev1.Stream) error {
+func tableChecks(t *syntax.CreateTable, out *streamv1.Stream) error {
 	var columns record.Schema
 	for _, c := range t.Columns {
 		columns = append(columns, record.Field{Name: c.Name, Type: c.Type, Declared: c.Limit})
@@ -114,7 +115,7 @@ func tableChecks(t *syntax.CreateTable, out *millracev1.Stream) error {
 }
 
 // domainChecks adds the constraints of the domains that a table's columns are of.
-func domainChecks(t *syntax.CreateTable, columns record.Schema, taken []string, out *millracev1.Stream) error {
+func domainChecks(t *syntax.CreateTable, columns record.Schema, taken []string, out *streamv1.Stream) error {
 	for _, c := range t.Columns {
 		if c.User == nil {
 			continue

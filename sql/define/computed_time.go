@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/syntax"
@@ -13,7 +14,7 @@ import (
 
 // setComputedTime plans the generated column of a stream, if it has one. Only the event time can be generated. It is computed when a record is decoded,
 // in UTC, so that unlike a table's generated column it may convert text to TIMESTAMPTZ.
-func setComputedTime(s *syntax.CreateStream, out *millracev1.Stream) error {
+func setComputedTime(s *syntax.CreateStream, out *streamv1.Stream) error {
 	for i, c := range s.Columns {
 		var err error
 		switch {

@@ -2,12 +2,11 @@ package define
 
 import (
 	"cmp"
-	"encoding/base64"
-	"encoding/hex"
 	"slices"
 	"strings"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/protobuf"
@@ -23,32 +22,12 @@ func DescriptorOf(src *syntax.Source, options []syntax.Option) (set []byte, err 
 			continue
 		case set != nil:
 			return nil, src.Fail(o.At, syntax.StateParameter, "", "options proto and descriptor cannot be used together")
-		case o.Name == syntax.OptionProto:
-			set, err = protofile.CompileText(o.Value)
-		default:
-			if set, err = binaryOption(src, o); err != nil {
-				return nil, err
-			}
-			_, err = protobuf.Parse(set)
 		}
-		if err != nil {
+		if set, err = protofile.FromOption(o.Name, o.Value); err != nil {
 			return nil, src.LiteralError(o.ValueAt, err)
 		}
 	}
 	return set, nil
-}
-
-// binaryOption reads base64, or hexadecimal after \x.
-func binaryOption(s *syntax.Source, o syntax.Option) ([]byte, error) {
-	text := strings.Join(strings.Fields(o.Value), "")
-	if h, ok := strings.CutPrefix(text, `\x`); ok {
-		if b, err := hex.DecodeString(h); err == nil {
-			return b, nil
-		}
-	} else if b, err := base64.StdEncoding.DecodeString(text); err == nil {
-		return b, nil
-	}
-	return nil, s.Fail(o.ValueAt, syntax.StateParameter, `write base64, or \x and hexadecimal digits`, "malformed %s", o.Name)
 }
 
 // messageOf returns the message that a statement selects in a descriptor set.
@@ -61,8 +40,24 @@ func messageOf(s *syntax.CreateStream, set []byte) (*protobuf.Message, error) {
 	return m, nil
 }
 
+// TopicMessage returns the message that a materialized view's topic has its rows in, or nil if that is JSON.
+func TopicMessage(v *syntax.CreateView) (*protobuf.Message, error) {
+	var name syntax.Option
+	if at := slices.IndexFunc(v.Options, func(o syntax.Option) bool { return o.Name == syntax.OptionMessage }); at >= 0 {
+		name = v.Options[at]
+	}
+	set, err := DescriptorOf(v.Src, v.Options)
+	switch {
+	case err == nil && set == nil && name.Name != "":
+		return nil, fault.SQL(fault.Invalid, syntax.StateParameter, "option message needs the option proto or descriptor")
+	case set == nil:
+		return nil, err
+	}
+	return protobuf.Load(set, name.Value)
+}
+
 // setMessage gives a definition its protobuf message, and rejects the options for one in other formats.
-func setMessage(s *syntax.CreateStream, out *millracev1.Stream) (err error) {
+func setMessage(s *syntax.CreateStream, out *streamv1.Stream) (err error) {
 	if out.DescriptorSet, err = DescriptorOf(s.Src, s.Options); err != nil {
 		return err
 	}

@@ -2,13 +2,13 @@ package define
 
 import (
 	"github.com/millrace/millrace/internal/access"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // ReadTopic applies the option topic of s to def, the result of StreamOf, and checks the privileges on the topic.
-func ReadTopic(s *syntax.CreateStream, def *millracev1.Stream, c sql.Catalog) error {
+func ReadTopic(s *syntax.CreateStream, def *streamv1.Stream, c sql.Catalog) error {
 	o, ok := s.Option(syntax.OptionTopic)
 	if !ok {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
@@ -28,10 +29,10 @@ func keptDefault(src *syntax.Source, s syntax.Span, col syntax.ColumnDef) string
 
 // StreamOf validates CREATE STREAM, and returns the definition with ID 0. Errors include 42701 (a duplicate column), 42703 and 42804 (an unknown or
 // unsuitable key or watermark column), 42939 (a reserved name) and 22023 (an invalid option).
-func StreamOf(s *syntax.CreateStream) (*millracev1.Stream, error) { return relationOf(s, false) }
+func StreamOf(s *syntax.CreateStream) (*streamv1.Stream, error) { return relationOf(s, false) }
 
 // relationOf is StreamOf for a stream, or for the part that a table has in common with one.
-func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) {
+func relationOf(s *syntax.CreateStream, table bool) (*streamv1.Stream, error) {
 	src := s.Src
 	if err := unresolved(src, s.Columns); err != nil {
 		return nil, err
@@ -39,7 +40,7 @@ func relationOf(s *syntax.CreateStream, table bool) (*millracev1.Stream, error) 
 	if len(s.Columns) == 0 {
 		return nil, src.Fail(s.NameAt, syntax.StateSyntax, "", "stream %q has no columns", s.Name)
 	}
-	out := &millracev1.Stream{Name: s.Name, Format: "json", IdleUs: syntax.DefaultIdle, Source: proto.CloneOf(s.Made)}
+	out := &streamv1.Stream{Name: s.Name, Format: "json", IdleUs: syntax.DefaultIdle, Source: proto.CloneOf(s.Made)}
 	if err := syntax.CheckNameWithin(src, s.NameAt, s.Name, syntax.MaxStreamName); err != nil {
 		return nil, err
 	}
@@ -118,7 +119,7 @@ func declaredColumn(c *syntax.ColumnDef) *millracev1.Column {
 	return &millracev1.Column{UserType: user, Name: c.Name, Type: c.Type.String(), Declared: c.Limit.String(), NotNull: c.NotNull, Default: syntax.KeptDefault(c.Def, c.Type, c.NotNull), Identity: c.Identity, Generated: c.Generated, Json: c.JSON}
 }
 
-func setWatermark(s *syntax.CreateStream, out *millracev1.Stream) error {
+func setWatermark(s *syntax.CreateStream, out *streamv1.Stream) error {
 	w := s.Watermark
 	if w == nil {
 		return nil
@@ -145,7 +146,7 @@ func setWatermark(s *syntax.CreateStream, out *millracev1.Stream) error {
 	return nil
 }
 
-func setStreamOption(s *syntax.CreateStream, out *millracev1.Stream, o syntax.Option) (err error) {
+func setStreamOption(s *syntax.CreateStream, out *streamv1.Stream, o syntax.Option) (err error) {
 	src := s.Src
 	switch o.Name {
 	case "format":
@@ -205,7 +206,7 @@ func checkKey(s *syntax.CreateStream, name string, pos int) error {
 
 // TableOf validates CREATE TABLE, and returns the definition of the table's log with ID 0. Errors are those of StreamOf, and 42P16 for a second primary
 // key.
-func TableOf(t *syntax.CreateTable) (*millracev1.Stream, error) {
+func TableOf(t *syntax.CreateTable) (*streamv1.Stream, error) {
 	if err := unresolved(t.Src, t.Columns); err != nil {
 		return nil, err
 	}
@@ -263,7 +264,7 @@ func addRowNumbers(t *syntax.CreateTable) error {
 }
 
 // setTopic reads the options that tell where a stream's records are.
-func setTopic(s *syntax.CreateStream, out *millracev1.Stream) error {
+func setTopic(s *syntax.CreateStream, out *streamv1.Stream) error {
 	if _, ok := s.Option(syntax.OptionTopic); ok {
 		for _, o := range s.Options {
 			if slices.Contains([]string{syntax.OptionPartitions, "retention", "retention_bytes", "source", syntax.OptionLocalRetention, syntax.OptionArchive, syntax.OptionSealAfter}, o.Name) {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"
@@ -15,7 +15,7 @@ import (
 )
 
 // PlanTableAs returns the definition of the table's log, and the statement that fills it. Errors are those of PlanSelect and TableOf.
-func PlanTableAs(s *syntax.CreateTableAs, c sql.Catalog) (def *millracev1.Stream, fill string, err error) {
+func PlanTableAs(s *syntax.CreateTableAs, c sql.Catalog) (def *streamv1.Stream, fill string, err error) {
 	a := bind.NewAnalyzer(s.Query.Src, c, typing.ParametersOf(s.Query.Base))
 	q, err := a.Query(s.Query)
 	if err != nil {

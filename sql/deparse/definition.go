@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -89,7 +90,7 @@ func qualifiedName(o *sql.Object) string {
 }
 
 // ColumnDefinition returns the declaration of the column c of s, whose type is f.
-func ColumnDefinition(s *millracev1.Stream, c *millracev1.Column, f record.Field) string {
+func ColumnDefinition(s *streamv1.Stream, c *millracev1.Column, f record.Field) string {
 	text := syntax.NameText(c.Name) + " "
 	switch typ := TypeText(c, f); c.Identity {
 	case millracev1.Identity_IDENTITY_SERIAL:
@@ -122,7 +123,7 @@ func TypeText(c *millracev1.Column, f record.Field) string {
 }
 
 // optionsOf returns what stands in WITH.
-func optionsOf(s *millracev1.Stream) []string {
+func optionsOf(s *streamv1.Stream) []string {
 	var out []string
 	add := func(name, value string) { out = append(out, name+" = "+syntax.LiteralText(value)) }
 	if s.Format != formats.JSON {
@@ -304,7 +305,7 @@ func ReferenceText(o *sql.Object, r *sql.Reference) string {
 }
 
 // WatermarkText returns the WATERMARK clause of a stream that has one.
-func WatermarkText(s *millracev1.Stream) string {
+func WatermarkText(s *streamv1.Stream) string {
 	w := s.WatermarkColumn
 	return "WATERMARK FOR " + syntax.NameText(w) + " AS " + syntax.NameText(w) + " - INTERVAL " + syntax.LiteralText(syntax.DurationText(s.WatermarkDelayUs))
 }

@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
@@ -51,7 +51,7 @@ func definedBy(t *testing.T, text string) *sql.Object {
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
-	var def *millracev1.Stream
+	var def *streamv1.Stream
 	o := &sql.Object{Kind: syntax.ObjectStream}
 	switch s := all[0].(type) {
 	case *syntax.CreateStream:

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
@@ -22,7 +22,7 @@ type Reader struct {
 	ctx   context.Context
 	files []File
 	o     *Options
-	def   *millracev1.Stream
+	def   *streamv1.Stream
 	table *Table // nil unless the stream was inferred from the files
 
 	names   []string // of the stream's columns
@@ -65,18 +65,18 @@ type target struct {
 // NewReader returns a reader of files for an existing stream. It fails before the first record if a file's header does not fit the stream, if
 // a file has a row of totals, or if its first records have dates or numbers that no value in any of the files disambiguates. Only a single file
 // may be a pipe.
-func NewReader(ctx context.Context, files []File, def *millracev1.Stream, o Options) (*Reader, error) {
+func NewReader(ctx context.Context, files []File, def *streamv1.Stream, o Options) (*Reader, error) {
 	return newReader(ctx, files, def, o.prepared(), nil)
 }
 
 // NewReader returns a reader of the table's files for the stream that Statement has created.
-func (t *Table) NewReader(ctx context.Context, def *millracev1.Stream) (*Reader, error) {
+func (t *Table) NewReader(ctx context.Context, def *streamv1.Stream) (*Reader, error) {
 	o := t.o.prepared()
 	o.Warn = func(string) {} // Infer has reported everything
 	return newReader(ctx, t.files, def, o, t)
 }
 
-func newReader(ctx context.Context, files []File, def *millracev1.Stream, o *Options, t *Table) (*Reader, error) {
+func newReader(ctx context.Context, files []File, def *streamv1.Stream, o *Options, t *Table) (*Reader, error) {
 	def = formats.Stored(def)
 	r := &Reader{ctx: ctx, files: files, o: o, def: def, table: t, index: map[string]int{}, surveyed: t != nil}
 	unchecked := false // for rows of totals

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // BenchmarkReader reads files as send does, without sending what is in them.
@@ -20,7 +21,7 @@ func BenchmarkReader(b *testing.B) {
 		fmt.Fprintf(&objects, `{"id":%d,"customer":"customer %d","amount":%d.25,"at":"2025-12-01T10:%02d:00Z","paid":true}`+"\n", i, i%1000, i, i%60)
 		fmt.Fprintf(&rows, "%d,customer %d,%d.25,2025-12-01T10:%02d:00Z,true\n", i, i%1000, i, i%60)
 	}
-	def := &millracev1.Stream{Name: "orders", Format: "json", Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}, {Name: "customer", Type: "text"},
+	def := &streamv1.Stream{Name: "orders", Format: "json", Columns: []*millracev1.Column{{Name: "id", Type: "bigint"}, {Name: "customer", Type: "text"},
 		{Name: "amount", Type: "numeric"}, {Name: "at", Type: "timestamptz"}, {Name: "paid", Type: "boolean"}}}
 	for name, text := range map[string]string{"json": objects.String(), "csv": rows.String(),
 		"csv-day-first": strings.Replace(strings.ReplaceAll(rows.String(), "2025-12-01T", "01/12/2025 "), "01/12", "13/12", 1)} {
@@ -42,7 +43,7 @@ func BenchmarkReader(b *testing.B) {
 
 // A topic of Kafka clients stores each JSON document, or else each line, as it is.
 func TestRawStream(t *testing.T) {
-	def := &millracev1.Stream{Name: "orders.v1", Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}}
+	def := &streamv1.Stream{Name: "orders.v1", Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}}}
 	for text, want := range map[string][]string{
 		`{"id":1}` + "\n" + `{"id": 2, "x": 1}`: {`{"id":1}`, `{"id": 2, "x": 1}`},
 		`[{"id":1},{"id":2}]`:                   {`{"id":1}`, `{"id":2}`},

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
@@ -250,8 +251,8 @@ func CreateStream(name string, columns record.Schema, event infer.EventTime) str
 }
 
 // Definition returns the format and the columns of the stream that Statement creates.
-func (t *Table) Definition(name string) *millracev1.Stream {
-	def := &millracev1.Stream{Name: name, Format: formats.JSON, Reading: record.NewestReading()}
+func (t *Table) Definition(name string) *streamv1.Stream {
+	def := &streamv1.Stream{Name: name, Format: formats.JSON, Reading: record.NewestReading()}
 	for _, c := range t.Columns {
 		def.Columns = append(def.Columns, &millracev1.Column{Name: c.Name, Type: c.Type.String(), Declared: c.Declared.String()})
 	}

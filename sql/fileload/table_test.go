@@ -18,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/internal/leaks"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/parser"
 )
@@ -25,7 +26,7 @@ import (
 func TestMain(m *testing.M) { leaks.Main(m) }
 
 // existing is the stream of the command load.
-var existing = &millracev1.Stream{Name: "s", Format: "json", Reading: record.NewestReading(), Columns: []*millracev1.Column{{Name: "day", Type: "date"},
+var existing = &streamv1.Stream{Name: "s", Format: "json", Reading: record.NewestReading(), Columns: []*millracev1.Column{{Name: "day", Type: "date"},
 	{Name: "price", Type: "numeric"}, {Name: "name", Type: "text"}, {Name: "name_2", Type: "text"}, {Name: "unit_price_eur", Type: "numeric"}}}
 
 // TestFiles runs two commands on input whose files are separated by "--". infer prints the statement and the decoded rows, and load prints the

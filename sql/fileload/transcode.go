@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -21,8 +21,8 @@ type Transcoder struct {
 }
 
 // newTranscoderTo returns a Transcoder from a format to that of a stream.
-func newTranscoderTo(def *millracev1.Stream, from string) (*Transcoder, error) {
-	twin := proto.Clone(def).(*millracev1.Stream)
+func newTranscoderTo(def *streamv1.Stream, from string) (*Transcoder, error) {
+	twin := proto.Clone(def).(*streamv1.Stream)
 	twin.Format, twin.DescriptorSet, twin.Message = from, nil, ""
 	t, err := NewTranscoder(twin, def)
 	if err == nil {
@@ -32,7 +32,7 @@ func newTranscoderTo(def *millracev1.Stream, from string) (*Transcoder, error) {
 }
 
 // NewTranscoder returns a Transcoder between two definitions with the same columns.
-func NewTranscoder(from, to *millracev1.Stream) (*Transcoder, error) {
+func NewTranscoder(from, to *streamv1.Stream) (*Transcoder, error) {
 	columns := make([]string, len(from.Columns))
 	for i, c := range from.Columns {
 		columns[i] = c.Name

@@ -100,7 +100,7 @@ type CreateStream struct {
 	Connector *Connector
 	// FromTable says that the statement was CREATE TABLE, as Flink declares what is a stream here.
 	FromTable bool
-	// WatermarkMarkers is not part of the text; see millracev1.Stream.
+	// WatermarkMarkers is not part of the text; see streamv1.Stream.
 	WatermarkMarkers bool
 }
 

@@ -57,6 +57,11 @@ const OptionAllowDataLoss = "allow_data_loss"
 // OptionStateTTL is how long a view keeps the state of a key for which no record arrives.
 const OptionStateTTL = "state_ttl"
 
+// IsOfMessage reports whether an option selects a protobuf message.
+func (o Option) IsOfMessage() bool {
+	return o.Name == OptionProto || o.Name == OptionDescriptor || o.Name == OptionMessage
+}
+
 // ViewOptions are the options of a plain view.
 type ViewOptions struct {
 	Barrier bool // security_barrier

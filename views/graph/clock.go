@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
 )
@@ -19,12 +19,12 @@ const minRestartedIdle = 100_000
 // MarksRiseByTime reports whether the stage's marks can rise although no partition gets a record or becomes idle.
 func (t *Target) MarksRiseByTime() bool {
 	return slices.ContainsFunc(t.marks, func(m markPlan) bool {
-		return slices.ContainsFunc(formats.TimeRules(m.stream.Stream), func(r *millracev1.TimeRules) bool { return r.MaxBehindUs > 0 })
+		return slices.ContainsFunc(formats.TimeRules(m.stream.Stream), func(r *streamv1.TimeRules) bool { return r.MaxBehindUs > 0 })
 	})
 }
 
 // periodsOf returns the rules that a stream has had for its marks.
-func periodsOf(def *millracev1.Stream) (periods []progress.Period) {
+func periodsOf(def *streamv1.Stream) (periods []progress.Period) {
 	rules := formats.TimeRules(def)
 	for i, floor := range formats.ReachedFloors(rules) {
 		r := rules[i]

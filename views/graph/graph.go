@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/plan/timing"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
@@ -52,7 +52,7 @@ func (l *Log) Compacted() bool { return len(l.Stream.PrimaryKey) > 0 }
 
 // Log is a stream's log as a source reads it.
 type Log struct {
-	Stream         *millracev1.Stream
+	Stream         *streamv1.Stream
 	ID             ids.StreamID // 0: an empty log, which provides only closed ticks
 	born           ids.Tick     // created_tick of the stream
 	layout         ring.Topic
@@ -416,7 +416,7 @@ func (g *grapher) marksOf(stream *Log, stage int) *Source {
 // clock is the source of a stage that reads nothing: the log of no stream, which is complete as far as the partition
 // has closed.
 func (g *grapher) clock(stage int) *Source {
-	s := &Source{View: g.v, Stage: -1, Owner: stage, Log: &Log{Stream: &millracev1.Stream{Format: "json"}, TimesOnly: true}}
+	s := &Source{View: g.v, Stage: -1, Owner: stage, Log: &Log{Stream: &streamv1.Stream{Format: "json"}, TimesOnly: true}}
 	g.add(s)
 	return s
 }

@@ -5,7 +5,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -36,7 +36,7 @@ func PlanOf(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.Stream
 }
 
 // tableColumns returns a table's columns and which of them are its primary key.
-func tableColumns(s *millracev1.Stream) (record.Schema, []int, error) {
+func tableColumns(s *streamv1.Stream) (record.Schema, []int, error) {
 	columns := make(record.Schema, len(s.Columns))
 	for i, c := range s.Columns {
 		t, ok := record.ParseType(c.Type)

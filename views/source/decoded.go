@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/lru"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/graph"
@@ -28,12 +28,12 @@ type decodedBatches struct {
 	logs    map[logKey]*sharedLog
 	batches lru.Map[batchKey, *decodedBatch]
 
-	streams atomic.Pointer[map[ids.StreamID]*millracev1.Stream] // as they are defined now; nil: not known
+	streams atomic.Pointer[map[ids.StreamID]*streamv1.Stream] // as they are defined now; nil: not known
 }
 
 // learn takes the newest definitions of the streams over.
 func (d *decodedBatches) learn(st *internalv1.ClusterState) {
-	streams := make(map[ids.StreamID]*millracev1.Stream, len(st.Streams))
+	streams := make(map[ids.StreamID]*streamv1.Stream, len(st.Streams))
 	for _, s := range st.Streams {
 		streams[ids.StreamID(s.Stream.Id)] = s.Stream
 	}

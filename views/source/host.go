@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/graph"
@@ -59,7 +59,7 @@ type Host struct {
 
 	metDamage atomic.Bool
 
-	altered atomic.Pointer[map[ids.StreamID]*millracev1.Stream] // the announced streams whose time rules have changed; may be nil
+	altered atomic.Pointer[map[ids.StreamID]*streamv1.Stream] // the announced streams whose time rules have changed; may be nil
 }
 
 // NewHost returns a host without sources.
@@ -75,7 +75,7 @@ func (h *Host) Configure(st *internalv1.ClusterState) { h.decoded.learn(st) }
 
 // Announce must be called with every new state before the node closes a tick that depends on it. It does not block.
 func (h *Host) Announce(st *internalv1.ClusterState) {
-	altered := map[ids.StreamID]*millracev1.Stream{}
+	altered := map[ids.StreamID]*streamv1.Stream{}
 	for _, s := range st.Streams {
 		if len(s.Stream.EarlierTimeRules) > 0 {
 			altered[ids.StreamID(s.Stream.Id)] = s.Stream
@@ -117,7 +117,7 @@ func (h *Host) TakeWaiting() bool { return h.waiting.Swap(false) }
 
 // MayTruncate reports whether a log's first records may be removed. ALTER and TRUNCATE can make that true after the view was compiled.
 func (h *Host) MayTruncate(l *graph.Log) bool {
-	trimmed := func(s *millracev1.Stream) bool {
+	trimmed := func(s *streamv1.Stream) bool {
 		return s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 || s.GetTruncated()
 	}
 	streams := h.decoded.streams.Load()

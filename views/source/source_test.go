@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/closedticks"
@@ -27,8 +28,8 @@ func TestMain(m *testing.M) { leaks.Main(m) }
 
 const testStream = 7
 
-func streamDef() *millracev1.Stream {
-	return &millracev1.Stream{
+func streamDef() *streamv1.Stream {
+	return &streamv1.Stream{
 		Id: testStream, Name: "s", Format: "json", WatermarkColumn: "ts", WatermarkDelayUs: 1000,
 		Columns: []*millracev1.Column{{Name: "k", Type: "text"}, {Name: "n", Type: "bigint"}, {Name: "ts", Type: "timestamptz"}},
 	}

@@ -6,17 +6,17 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/views/graph"
 )
 
 // The counter of dead letters skips what is reported, so only records whose validity cannot depend on the reader may be.
 func TestReportsValidRanges(t *testing.T) {
-	stream, table := &millracev1.Stream{}, &millracev1.Stream{PrimaryKey: []string{"id"}}
+	stream, table := &streamv1.Stream{}, &streamv1.Stream{PrimaryKey: []string{"id"}}
 	plain := logformat.Batch{BaseOffset: 10, Visible: 10, Count: 3}
 	committed := logformat.Batch{BaseOffset: 10, Visible: 20, Count: 3, Transactional: true}
 	for i, c := range []struct {
-		def   *millracev1.Stream
+		def   *streamv1.Stream
 		batch logformat.Batch
 		rows  int
 		want  string

@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/storage/objstore"
@@ -66,7 +67,7 @@ func makeArchive(t *testing.T) (dir string, from backup.Store, m *internalv1.Bac
 	st := &internalv1.ClusterState{
 		Version: 1, ClusterId: "old", Index: 10, PartitionCount: testPartitions, Replicas: 2, NextObjectId: 10,
 		Members: []*internalv1.Member{{Id: "one", Name: "one"}},
-		Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1, Name: "clicks"}}},
+		Streams: []*internalv1.StreamDef{{Stream: &streamv1.Stream{Id: 1, Name: "clicks"}}},
 		Views:   []*internalv1.ViewDef{{Id: testView, Name: "totals"}},
 	}
 	for p := range uint32(testPartitions) {

@@ -4,6 +4,8 @@ package protofile
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -54,6 +56,25 @@ func CompileText(text string) ([]byte, error) {
 		}
 		return Source(text), nil
 	})))
+}
+
+// FromOption returns the FileDescriptorSet that the option proto or descriptor stands for. The latter is in base64, or in hexadecimal after \x.
+// Errors are fault.Invalid.
+func FromOption(name, value string) (set []byte, err error) {
+	if name == "proto" {
+		return CompileText(value)
+	}
+	text := strings.Join(strings.Fields(value), "")
+	if digits, ok := strings.CutPrefix(text, `\x`); ok {
+		set, err = hex.DecodeString(digits)
+	} else {
+		set, err = base64.StdEncoding.DecodeString(text)
+	}
+	if err != nil {
+		return nil, fault.SQL(fault.Invalid, "22023", `malformed %s; write base64, or \x and hexadecimal digits`, name)
+	}
+	_, err = protobuf.Parse(set)
+	return set, err
 }
 
 // CompileFile returns the FileDescriptorSet of a file on the disk. Its imports are searched in importPaths, in its own directory, and in the directories above

@@ -14,12 +14,13 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // logFor returns the log of a stream or table if the client of ctx may read it.
-func (b *Backend) logFor(ctx context.Context, name string) (*millracev1.Stream, error) {
+func (b *Backend) logFor(ctx context.Context, name string) (*streamv1.Stream, error) {
 	def, err := b.logOf(ctx, name)
 	if err == nil {
 		err = b.Auth.Allow(ctx, access.Select, b.Auth.Relation(name))
@@ -28,8 +29,8 @@ func (b *Backend) logFor(ctx context.Context, name string) (*millracev1.Stream, 
 }
 
 // logOf finds the log of a stream or table.
-func (b *Backend) logOf(ctx context.Context, name string) (*millracev1.Stream, error) {
-	var def *millracev1.Stream
+func (b *Backend) logOf(ctx context.Context, name string) (*streamv1.Stream, error) {
+	var def *streamv1.Stream
 	_, err := b.Applied.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
 		if o := c.ByName[name]; o != nil && o.Kind == syntax.ObjectTable {
 			def = c.Streams[ids.StreamID(o.Stream.Id)].GetStream()

@@ -24,7 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/server/console"
@@ -97,7 +97,7 @@ func (s onlyStream) Names() []string { return []string{s.o.Name} }
 const tailColumns = 3
 
 // tailPlan plans a query for the records of a stream that match a filter.
-func tailPlan(def *millracev1.Stream, where string) (*plan.Plan, error) {
+func tailPlan(def *streamv1.Stream, where string) (*plan.Plan, error) {
 	text := `SELECT _partition, _offset, _time, * FROM records`
 	if strings.TrimSpace(where) != "" {
 		text += " WHERE (" + where + "\n)"
@@ -136,7 +136,7 @@ func placeless(err error) error {
 // tail is a live tail of one stream.
 type tail struct {
 	backend *Backend
-	def     *millracev1.Stream
+	def     *streamv1.Stream
 	want    console.Tail
 	plan    *plan.Plan
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/fault"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/infer"
 	"github.com/millrace/millrace/sql/fileload"
@@ -35,8 +35,8 @@ type Node interface {
 
 // Destination is the stream that receives a file's rows.
 type Destination struct {
-	SQL string             // its name for a statement; always with the schema, because the role's search_path may lead to another relation
-	Def *millracev1.Stream // nil if it does not exist yet
+	SQL string           // its name for a statement; always with the schema, because the role's search_path may lead to another relation
+	Def *streamv1.Stream // nil if it does not exist yet
 }
 
 // Settings say how to read a file. Empty ones are detected. They have the values of the flags of millrace send.

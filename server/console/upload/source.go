@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
@@ -23,7 +23,7 @@ const (
 
 // source reads a file as typed rows. A review and the load use the same source, so the load appends exactly the rows that were reviewed.
 type source struct {
-	def     *millracev1.Stream
+	def     *streamv1.Stream
 	columns []string // those of def that are loaded
 	open    func(context.Context) (*fileload.Reader, error)
 }
@@ -33,7 +33,7 @@ func inferredSource(table *fileload.Table, stream string, columns []string) *sou
 	return &source{def, columns, func(ctx context.Context) (*fileload.Reader, error) { return table.NewReader(ctx, def) }}
 }
 
-func existingSource(files []fileload.File, def *millracev1.Stream, o fileload.Options) *source {
+func existingSource(files []fileload.File, def *streamv1.Stream, o fileload.Options) *source {
 	s := &source{def: def, open: func(ctx context.Context) (*fileload.Reader, error) { return fileload.NewReader(ctx, files, def, o) }}
 	for _, c := range def.Columns {
 		if c.Generated == "" && c.Name != syntax.RowColumn {

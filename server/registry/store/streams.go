@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 )
 
 // Coordinator proposes changes of the catalog.
@@ -25,7 +25,7 @@ type Streams struct {
 }
 
 // Stream implements registry.Cluster.
-func (s *Streams) Stream(id uint64) *millracev1.Stream {
+func (s *Streams) Stream(id uint64) *streamv1.Stream {
 	c := s.Applied.Snapshot()
 	if c == nil {
 		return nil
@@ -34,7 +34,7 @@ func (s *Streams) Stream(id uint64) *millracev1.Stream {
 }
 
 // Closed implements registry.Cluster.
-func (s *Streams) Closed(ctx context.Context, stream *millracev1.Stream, least ids.Tick) (ids.Tick, error) {
+func (s *Streams) Closed(ctx context.Context, stream *streamv1.Stream, least ids.Tick) (ids.Tick, error) {
 	l, err := s.Gateway.Readable(ctx, []reading.Input{{Object: stream.Id, Name: stream.Name}}, least, least, s.MaxStaleness)
 	if err != nil {
 		return 0, err

@@ -14,7 +14,9 @@ type viewParser struct {
 	view *syntax.CreateView
 }
 
-var viewOptions = []string{"emit", "start", "history", syntax.OptionRetention, syntax.OptionStateTTL, syntax.OptionPartitions}
+var viewOptions = []string{
+	"emit", "start", "history", syntax.OptionRetention, syntax.OptionStateTTL, syntax.OptionPartitions, syntax.OptionProto, syntax.OptionDescriptor, syntax.OptionMessage,
+}
 
 // maxLifetime bounds retention and state_ttl, in microseconds: 1,000 years, so that adding one to a tick cannot overflow.
 const maxLifetime = 1000 * 365 * 24 * 3600 * 1_000_000
@@ -134,6 +136,7 @@ func setViewOption(v *syntax.CreateView, o syntax.Option) error {
 	case o.Name == syntax.OptionStateTTL:
 		v.StateTTL, err = lifetime(v, o)
 		v.StateTTLAt = o.At
+	case o.IsOfMessage(): // define.TopicMessage reads it
 	case o.Name == "emit" && value == "final":
 		v.EmitFinal, v.EmitAt = true, o.At
 	case o.Name == "emit" && value == "change":

@@ -18,6 +18,7 @@ func (w *world) checkAll() {
 	w.checkMetrics()
 	w.checkConversions()
 	w.checkProtobuf()
+	w.checkPlainGRPC()
 	w.checkProject()
 }
 

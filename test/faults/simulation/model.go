@@ -139,11 +139,12 @@ type model struct {
 	metrics     metricsModel
 	conversions conversionModel
 	protobuf    protobufModel
+	grpc        grpcModel
 	project     int // the seed of the applied project; 0: none
 }
 
 func (m *model) clone() *model {
-	c := &model{partitions: m.partitions, metrics: m.metrics, conversions: m.conversions, protobuf: m.protobuf, project: m.project}
+	c := &model{partitions: m.partitions, metrics: m.metrics, conversions: m.conversions, protobuf: m.protobuf, grpc: m.grpc, project: m.project}
 	for _, o := range m.objects {
 		copied := *o
 		c.objects = append(c.objects, &copied)

@@ -20,7 +20,7 @@ type operation struct {
 // operations has one family for each file ops_*.go.
 var operations = slices.Concat(
 	relationOperations, rowOperations, columnOperations, conversionOperations, protobufOperations, constraintOperations, viewOperations, pauseOperations, policyOperations, objectOperations,
-	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations,
+	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations, grpcOperations,
 	projectOperations, clusterOperations, membershipOperations, diskOperations, upgradeOperations, strictOperations, verifyOperations, traceOperations,
 )
 

@@ -111,6 +111,7 @@ func checkMixed(t *testing.T, upgraded, old *process.Node, prefix string) {
 			t.Errorf("%s in a mixed cluster: %v", statement, err)
 		}
 	}
+	checkNewCallsRefused(t, upgraded)
 	for _, node := range upgraded.Show("SHOW NODES") {
 		if v := node["version"]; v != version.Number && v != catalog.ReleaseName(catalog.PreviousVersion) {
 			t.Errorf("SHOW NODES reports %v", node)

@@ -82,6 +82,15 @@ func TestLoad(t *testing.T) {
 		js[any](b, `document.querySelectorAll('.panel [data-do="tabulate"]').forEach((button) => button.click())`)
 		b.await(`[...document.querySelectorAll(".panel tr")].some((row) => row.textContent == "2025-03-0110")`)
 	})
+	t.Run("a .proto file", func(t *testing.T) {
+		b := s.tab(t, browser)
+		b.open("/load")
+		b.dropFile("visit.proto", "syntax = 'proto3';\r\nmessage Visit { string page = 1; int64 ms = 2; } // it's quoted")
+		b.await(`location.pathname == "/sql"`)
+		b.run()
+		b.await(`document.querySelector(".result")`)
+		b.awaitCells("SELECT column_name FROM information_schema.columns WHERE table_name = 'visit' ORDER BY 1", "ms", "page")
+	})
 	t.Run("hostile files", s.hostileFiles)
 
 	s.exec(t, "CREATE STREAM notes (note TEXT)", `BEGIN; CREATE ROLE reader LOGIN PASSWORD 'secret'; CREATE ROLE writer LOGIN PASSWORD 'secret';

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/internal/access"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/service/health"
@@ -45,7 +46,7 @@ func newLarge() *large {
 	}
 	for i := range 1000 {
 		l.figures.Views = append(l.figures.Views, console.View{Name: fmt.Sprintf("view_%04d", i), State: "live"})
-		l.figures.Streams = append(l.figures.Streams, console.Stream{Def: &millracev1.Stream{}, Name: fmt.Sprintf("stream_%04d", i)})
+		l.figures.Streams = append(l.figures.Streams, console.Stream{Def: &streamv1.Stream{}, Name: fmt.Sprintf("stream_%04d", i)})
 	}
 	return l
 }

@@ -230,8 +230,11 @@ func TestProtobufByCommandsAndHTTP(t *testing.T) {
 	file := write("rides/trip.proto", []byte(strings.Replace(tripV1, money, `import "rides/money.proto";`, 1)))
 	n.MustCommand("send", "trips", write("a.jsonl", []byte(`{"id": "a", "fare": {"cents": 1}, "status": "DONE"}`)), "--proto", file, "--key", "meta.rider")
 	n.MustCommand("send", "trips", write("b.bin", delimited(`id: "b"`), delimited(`id: "c" tags: "x"`)), "--delimited")
-	if _, stderr, err := n.Command("send", "trips", write("cut.bin", delimited(`id: "cut"`)[:3]), "--delimited"); err == nil || !strings.Contains(stderr, "record 1 cannot be read") {
-		t.Errorf("a truncated file gives %v: %s", err, stderr)
+	cut := write("cut.bin", delimited(`id: "cut"`)[:3])
+	for want, flags := range map[string][]string{"record 1 cannot be read": nil, "do not apply": {"--format", "csv"}, "its key is not id": {"--proto", file, "--key", "id"}} {
+		if _, stderr, err := n.Command(append([]string{"send", "trips", cut, "--delimited"}, flags...)...); err == nil || !strings.Contains(stderr, want) {
+			t.Errorf("a truncated file with %v gives %v: %s", flags, err, stderr)
+		}
 	}
 
 	for _, request := range []struct {

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
@@ -122,7 +123,7 @@ func (m *memory) create(o *Object) error {
 	if err != nil {
 		return err
 	}
-	var def *millracev1.Stream
+	var def *streamv1.Stream
 	switch st := statements[0].(type) {
 	case *syntax.CreateStream:
 		def, err = define.StreamOf(st)

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/sample"
@@ -35,14 +36,14 @@ type store struct {
 	storage.Storage // nil: the tests use only the methods below
 	promquery.Client
 	reader  *promquery.Reader
-	def     *millracev1.Stream
+	def     *streamv1.Stream
 	sealed  bool
 	pending sample.Batch
 	sources []series.Source // one for each commit
 }
 
 func newStore(t testing.TB, sealed bool) *store {
-	s := &store{def: &millracev1.Stream{Id: 1, Name: sample.DefaultStream, Format: formats.JSON}, sealed: sealed}
+	s := &store{def: &streamv1.Stream{Id: 1, Name: sample.DefaultStream, Format: formats.JSON}, sealed: sealed}
 	for _, c := range autoschema.MetricsShape.Columns {
 		s.def.Columns = append(s.def.Columns, &millracev1.Column{Name: c.Name, Type: c.Type.String()})
 	}
