@@ -19,9 +19,10 @@ type Column struct {
 // Decoder decodes the messages of one type. It is not safe for concurrent use.
 type Decoder struct {
 	converter
-	root messageReader
-	json jsonWriter
-	left budget
+	root   messageReader
+	direct *directReader // may be nil
+	json   jsonWriter
+	left   budget
 }
 
 // messageReader reads a message at one place in the columns' types. Those types are not recursive, so it can keep its own state.
@@ -66,6 +67,7 @@ func NewDecoder(columns []Column, reader, writer *Message, reading *record.Readi
 		}
 		d.addField(&d.root, &b, c.At, c.Wanted)
 	}
+	d.direct = newDirectReader(&d.root)
 	return d, nil
 }
 
@@ -114,6 +116,9 @@ func (d *Decoder) addField(r *messageReader, b *binding, at int, wanted bool) in
 // call. An error is fault.Invalid, and does not depend on which columns are wanted.
 func (d *Decoder) Decode(message []byte, out []record.Value) error {
 	d.reset()
+	if d.left = maxDecodedBytes; d.direct != nil && d.readDirect(message, out) {
+		return nil
+	}
 	d.left = maxDecodedBytes
 	failed, err := d.readMessage(&d.root, message, out)
 	if failed != nil {
@@ -138,11 +143,6 @@ func (d *Decoder) readMessage(r *messageReader, b []byte, out []record.Value) (*
 		}
 		var err error
 		switch v.Null = false; {
-		case f.verbatim == record.BigInt:
-			v.Int = int64(s.bits)
-		case f.verbatim == record.Text:
-			v.Bytes = bytesAt(b, s.bits)
-			err = record.CheckText(v.Bytes)
 		case f.list:
 			err = d.readArray(f, b, s, v)
 		case f.form == formScalar && isNumber(f.wire):

@@ -21,6 +21,7 @@ import (
 type reader struct {
 	columns    record.Schema
 	all, check *protobuf.Decoder
+	single     []*protobuf.Decoder // for each column alone; most of them read in one pass
 	values     []record.Value
 }
 
@@ -38,7 +39,11 @@ func newReader(t testing.TB, columns record.Schema, declared, writer compiled) *
 		}
 	}
 	for _, c := range columns {
-		r.values = append(r.values, record.Value{Type: c.Type})
+		d, err := protobuf.NewDecoder([]protobuf.Column{{Field: c, Wanted: true}}, declared.Message, writer.Message, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.single, r.values = append(r.single, d), append(r.values, record.Value{Type: c.Type})
 	}
 	return r
 }
@@ -49,6 +54,18 @@ func (r *reader) decode(t testing.TB, wire []byte) error {
 	err := r.all.Decode(wire, r.values)
 	if fmt.Sprint(verdict) != fmt.Sprint(err) {
 		t.Fatalf("%x: the verdict is %v with all columns, and %v with none", wire, err, verdict)
+	}
+	failed := false
+	for i, d := range r.single {
+		alone := []record.Value{{Type: r.columns[i].Type}}
+		if d.Decode(wire, alone) != nil {
+			failed = true
+		} else if err == nil && textOf(alone[0]) != textOf(r.values[i]) {
+			t.Fatalf("%x: column %s is %s, but %s when it is read alone", wire, r.columns[i].Name, textOf(r.values[i]), textOf(alone[0]))
+		}
+	}
+	if failed != (err != nil) && !strings.Contains(fmt.Sprint(err), "would exceed") { // that limit applies to all columns together
+		t.Fatalf("%x: the verdict is %v, but the failure of a single column is %t", wire, err, failed)
 	}
 	return err
 }

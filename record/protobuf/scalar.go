@@ -162,8 +162,13 @@ const maxNanos = 999_999_999
 // readTime reads a Timestamp or a Duration.
 func readTime(b []byte) (seconds, nanos int64, err error) {
 	for at := 0; at < len(b); {
-		var tag, bits uint64
-		switch tag, bits, at = readField(b, at); {
+		tag, bits := uint64(b[at]), uint64(0)
+		if tag == 1<<3 || tag == 2<<3 { // saves a call
+			bits, at = readVarint(b, at+1)
+		} else {
+			tag, bits, at = readField(b, at)
+		}
+		switch {
 		case at < 0:
 			return 0, 0, errMalformed
 		case tag == protowire.EncodeTag(1, protowire.VarintType):

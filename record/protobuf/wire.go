@@ -109,18 +109,7 @@ func (l *layout) addEntry(f protoreflect.FieldDescriptor, oneof int) {
 func (l *layout) scan(b []byte, slots []slot) error {
 	clear(slots)
 	for at := 0; at < len(b); {
-		// Most fields have a tag of one byte, and then a number or length of one byte. Reading those here saves a call.
-		tag, bits, next := uint64(b[at]), uint64(0x80), at+2
-		if next <= len(b) && tag-8 < 0x80-8 {
-			bits = uint64(b[at+1])
-		}
-		switch wire := protowire.Type(tag & 7); {
-		case bits < 0x80 && wire == protowire.VarintType:
-		case bits < 0x80 && wire == protowire.BytesType && next+int(bits) <= len(b):
-			bits, next = span(next, next+int(bits)), next+int(bits)
-		default:
-			tag, bits, next = readField(b, at)
-		}
+		tag, bits, next := readField(b, at)
 		if next < 0 {
 			return fault.SQL(fault.Invalid, "22P03", "malformed protobuf message at byte %d", at)
 		}
@@ -175,11 +164,17 @@ func readField(b []byte, at int) (tag, bits uint64, next int) {
 }
 
 func readVarint(b []byte, at int) (bits uint64, next int) {
-	bits, n := protowire.ConsumeVarint(b[at:])
-	if n < 0 {
-		return 0, -1
+	// Unlike protowire.ConsumeVarint, this is inlined.
+	for shift := uint(0); at < len(b); shift += 7 {
+		c := uint64(b[at])
+		if at++; shift == 63 && c > 1 {
+			break
+		}
+		if bits |= c & 0x7f << (shift & 63); c < 0x80 {
+			return bits, at
+		}
 	}
-	return bits, at + n
+	return 0, -1
 }
 
 func readNumber(b []byte, at int, wire protowire.Type) (bits uint64, next int) {
