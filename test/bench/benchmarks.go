@@ -23,7 +23,7 @@ var benchmarks = []benchmark{
 		presets: "-quick", run: basics},
 	{name: "defaults", summary: "storing, replay, copies and latency with default settings and all background work, beside -baseline, ClickHouse and Kafka; half an hour; -only never, views, queried, replicated, plain, steady or half",
 		presets: "-peers -latency-time 15s", run: func(b *bench, o *options) error { return b.defaultsTable(o.comparison, o.nexmark, o.only) }},
-	{name: "pipeline", summary: "Nexmark as JSON from a Kafka producer to a visible result, beside Kafka and Flink; an hour; needs a JDK and Maven; -only latency, q0 to q23, or state alone; -runs, -events",
+	{name: "pipeline", summary: "Nexmark from a Kafka producer to a visible result, beside Kafka and Flink; an hour; needs a JDK and Maven; -only latency, q0 to q23, or state alone; -format json or protobuf; -runs, -events",
 		presets: "-peers", run: func(b *bench, o *options) error { return b.pipelineTable(o.nexmark, o.comparison, o.only) }},
 	{name: "nexmark", summary: "Nexmark's queries on one node, from generated events and from the log; -peers adds Flink; -only q0 to q23, or patterns; -events",
 		run: func(b *bench, o *options) error { return b.nexmark(o.nexmark, o.only) }},

@@ -1,6 +1,6 @@
 package main
 
-// The pipeline benchmark measures the whole path from a Kafka producer to a visible result. One producer sends the same JSON events to
+// The pipeline benchmark measures the whole path from a Kafka producer to a visible result. One producer sends the same events, as JSON or protobuf, to
 // Millrace, where a materialized view computes the query, and to Kafka, where Flink computes it with exactly-once checkpoints and RocksDB
 // and commits the result to another topic. Each system has one node. The results of the first run are compared.
 //
@@ -42,6 +42,7 @@ type comparison struct {
 	runs      int
 	baseline  string // an earlier binary of Millrace; may be empty
 	codec     string
+	format    string
 	sealAfter string // the option of the streams of the binary under test; may be empty
 }
 
@@ -49,6 +50,7 @@ func (c *comparison) declare(flags *flag.FlagSet) {
 	flags.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with pipeline, defaults, files and cost")
 	flags.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with pipeline, defaults, files and cost")
 	flags.StringVar(&c.sealAfter, "seal-after", "", "the option seal_after of Millrace's streams, with pipeline, such as never")
+	flags.StringVar(&c.format, "format", "json", "of the events, with pipeline: json, or protobuf for Nexmark's queries")
 	flags.StringVar(&c.codec, "compression", "none", "of the producer, with pipeline: none, snappy, lz4 or zstd")
 }
 
@@ -100,12 +102,16 @@ type pipeline struct {
 	x       nexmark
 	systems []pipelineSystem // the first is the binary under test
 
-	managedMemory int64 // of Flink, in bytes
+	managedMemory int64           // of Flink, in bytes
+	messages      []pipelineInput // the inputs for which Flink needs protobuf classes
 }
 
 // pipelineTable runs the benchmark and prints its tables in Markdown. Progress goes to standard error.
 func (b *bench) pipelineTable(x nexmark, c comparison, only string) error {
 	p := &pipeline{bench: b, comparison: c, x: x, managedMemory: 2 << 30}
+	if c.format != "json" && (c.format != "protobuf" || only == "state" || only == "latency") {
+		return fmt.Errorf("-format %s: use json, or protobuf for Nexmark's queries", c.format)
+	}
 	if only == "state" {
 		return p.stateTable()
 	}
@@ -116,12 +122,15 @@ func (b *bench) pipelineTable(x nexmark, c comparison, only string) error {
 			return err
 		}
 	}
-	stop, err := p.startSystems()
-	defer stop()
+	events, err := newNexmarkEvents(x, c.format == "protobuf")
 	if err != nil {
 		return err
 	}
-	events, err := newNexmarkEvents(x)
+	if events.protobuf {
+		p.messages = events.inputs
+	}
+	stop, err := p.startSystems()
+	defer stop()
 	if err != nil {
 		return err
 	}
@@ -129,7 +138,7 @@ func (b *bench) pipelineTable(x nexmark, c comparison, only string) error {
 		return fmt.Errorf("warm-up: %w", err)
 	}
 	// Latency comes first, because deleting the data of the other runs keeps the disk busy.
-	if wanted(only, "latency") {
+	if wanted(only, "latency") && !events.protobuf {
 		if err := p.latencyTable(events); err != nil {
 			return fmt.Errorf("latency: %w", err)
 		}
@@ -169,7 +178,7 @@ func (p *pipeline) startSystems() (stop func(), err error) {
 		stops, p.systems = append(stops, c.stop), append(p.systems, &ownPipeline{name: own.name, nodes: c, sealAfter: own.sealAfter})
 	}
 	if p.x.flink {
-		f, err := p.startFlink(p.managedMemory)
+		f, err := p.startFlink(p.managedMemory, p.messages)
 		if err != nil {
 			return stop, err
 		}
@@ -178,7 +187,7 @@ func (p *pipeline) startSystems() (stop func(), err error) {
 	return stop, nil
 }
 
-// warmUp runs a query that uses the broker, the JSON formats and the sink on every system.
+// warmUp runs a query that uses the broker, the formats and the sink on every system.
 func (p *pipeline) warmUp(events *nexmarkEvents) error {
 	w, err := events.workload("q0", p.peers)
 	if err != nil {
@@ -229,7 +238,7 @@ func (p *pipeline) throughputTable(workloads []*workload) error {
 			} else {
 				cells = append(cells, number(r.untilVisible.median()))
 			}
-			at := map[string]any{"query": w.name, "system": p.systems[i].servers().name, "events": len(w.events) - w.warm, "compression": p.codec,
+			at := map[string]any{"query": w.name, "system": p.systems[i].servers().name, "events": len(w.events) - w.warm, "compression": p.codec, "format": p.format,
 				"per_cpu_s": r.perCPUSecond, "per_s": r.perSecond, "rss_mb": r.rss, "per_cpu_s_until_visible": r.untilVisible}
 			failed = errors.Join(failed, p.write(row{"pipeline_events_per_cpu_s", r.perCPUSecond.median(), "events/s", at}))
 		}

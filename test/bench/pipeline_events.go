@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/valyala/fastjson"
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datagen"
@@ -27,7 +26,8 @@ type workload struct {
 	setup, query string // Millrace's statements before the view, and its query
 	flinkQuery   string
 	queryTraits
-	endless bool // the run measures latency, and Flink's job does not end by itself
+	protobuf bool // the format of the events; otherwise JSON
+	endless  bool // the run measures latency, and Flink's job does not end by itself
 }
 
 // queryTraits describes the result of a query.
@@ -90,15 +90,15 @@ const pipelineEvents = 1_000_000
 
 // nexmarkEvents are the events that all queries share.
 type nexmarkEvents struct {
-	x      nexmark
-	inputs []pipelineInput
-	events []pipelineEvent
+	x        nexmark
+	inputs   []pipelineInput
+	events   []pipelineEvent
+	protobuf bool
 }
 
-func newNexmarkEvents(x nexmark) (*nexmarkEvents, error) {
+func newNexmarkEvents(x nexmark, protobuf bool) (*nexmarkEvents, error) {
 	total := cmp.Or(x.events, pipelineEvents) * 3 / 2
-	all := &nexmarkEvents{x: x, events: make([]pipelineEvent, total)}
-	var line []byte
+	all := &nexmarkEvents{x: x, protobuf: protobuf, events: make([]pipelineEvent, total)}
 	for input, name := range []string{"person", "auction", "bid"} {
 		kind, err := datagen.ParseKind(name)
 		if err != nil {
@@ -114,17 +114,20 @@ func newNexmarkEvents(x nexmark) (*nexmarkEvents, error) {
 		if err != nil {
 			return nil, err
 		}
-		var parser fastjson.Parser
-		for n := range total {
-			if line = g.AppendJSON(line[:0], uint64(n)); len(line) == 0 {
+		var line []byte
+		row := record.NewDelta(g.Schema(), 1)
+		for n := range uint64(total) {
+			row.Reset()
+			if g.Generate(n, n+1, row); row.N == 0 {
 				continue
 			}
-			doc, err := parser.ParseBytes(line)
-			if err != nil {
-				return nil, err
+			if protobuf {
+				line = protobufOf(row)
+			} else {
+				line = g.AppendJSON(line[:0], n)
 			}
-			key := strconv.AppendInt(nil, doc.GetInt64(names[0]), 10) // id, or the auction of a bid
-			all.events[n] = newEvent(input, key, append([]byte(nil), line...))
+			key := strconv.AppendInt(nil, row.Cols[0].Value(0).Int, 10) // id, or the auction of a bid
+			all.events[n] = newEvent(input, key, slices.Clone(line))
 		}
 	}
 	return all, nil
@@ -132,12 +135,15 @@ func newNexmarkEvents(x nexmark) (*nexmarkEvents, error) {
 
 // workload returns a query of Nexmark. peers is the directory with Flink's queries.
 func (e *nexmarkEvents) workload(query, peers string) (*workload, error) {
-	w := &workload{name: query, inputs: e.inputs, queryTraits: nexmarkTraits[query]}
+	w := &workload{name: query, inputs: e.inputs, protobuf: e.protobuf, queryTraits: nexmarkTraits[query]}
 	w.events = e.events[:len(e.events)/max(1, w.divisor)]
 	w.warm = len(w.events) / 3
 	var err error
 	if w.setup, err = e.x.text("schema"); err != nil {
 		return nil, err
+	}
+	if e.protobuf {
+		w.setup = withMessages(w.setup, e.inputs)
 	}
 	if query != "q13" {
 		w.setup, _, _ = strings.Cut(w.setup, "CREATE TABLE side_input")

@@ -61,14 +61,14 @@ type flinkPipeline struct {
 	jobs    int
 }
 
-// startFlink starts a Kafka broker and a Flink cluster with the given bytes of managed memory.
-func (b *bench) startFlink(managed int64) (_ *flinkPipeline, err error) {
+// startFlink starts a Kafka broker and a Flink cluster with the given bytes of managed memory, and the classes of some messages.
+func (b *bench) startFlink(managed int64, messages []pipelineInput) (_ *flinkPipeline, err error) {
 	tools, err := b.newKafkaTools()
 	if err != nil {
 		return nil, err
 	}
 	f := &flinkPipeline{dir: filepath.Join(b.dir, "flink")}
-	classpath, err := b.compileFlinkDriver(filepath.Join(f.dir, "classes"))
+	classpath, err := b.compileFlinkDriver(filepath.Join(f.dir, "classes"), messages)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (b *bench) startFlink(managed int64) (_ *flinkPipeline, err error) {
 }
 
 // compileFlinkDriver compiles the driver into dir and returns its class path.
-func (b *bench) compileFlinkDriver(dir string) (string, error) {
+func (b *bench) compileFlinkDriver(dir string, messages []pipelineInput) (string, error) {
 	classpath, err := b.mavenClasspath("bench-flink", flinkPOM)
 	if err != nil {
 		return "", err
@@ -125,6 +125,13 @@ func (b *bench) compileFlinkDriver(dir string) (string, error) {
 	args := []string{"-nowarn", "-proc:none", "-d", dir, "-cp", classpath}
 	for _, class := range []string{"FlinkPipeline", "ReadOffsets", "SideInputFactory", "CountChar"} {
 		args = append(args, filepath.Join(b.peers, "flink", class+".java"))
+	}
+	if len(messages) > 0 {
+		generated, err := b.generateMessages(dir, messages)
+		if err != nil {
+			return "", err
+		}
+		args = append(args, generated...)
 	}
 	if out, err := exec.CommandContext(b.ctx, "javac", args...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("javac: %w: %s", err, out)
@@ -215,8 +222,9 @@ func (j *flinkJob) sources() string {
 		for _, c := range in.columns {
 			columns = append(columns, fmt.Sprintf("`%s` %s", c.Name, flinkTypes[c.Type]))
 		}
+		watermark := ""
 		if in.columns.Index("dateTime") >= 0 {
-			columns = append(columns, "WATERMARK FOR `dateTime` AS `dateTime` - INTERVAL '4' SECOND")
+			watermark = ", WATERMARK FOR `dateTime` AS `dateTime` - INTERVAL '4' SECOND"
 		}
 		for p, end := range ends {
 			offsets = append(offsets, fmt.Sprintf("partition:%d,offset:%d", p, end))
@@ -225,10 +233,14 @@ func (j *flinkJob) sources() string {
 		if j.w.endless {
 			bound = ""
 		}
-		fmt.Fprintf(&sql, "CREATE TEMPORARY TABLE %s (%s) WITH ('connector' = 'kafka', 'format' = 'json', 'topic' = '%s', "+
-			"'properties.bootstrap.servers' = '%s', 'properties.group.id' = '%s', 'properties.max.poll.records' = '5000', "+
-			"'scan.startup.mode' = 'earliest-offset', 'scan.topic-partition-discovery.interval' = '0'%s);\n",
-			in.name, strings.Join(columns, ", "), j.topic(in.name), j.kafka.bootstrap, j.id, bound)
+		options := fmt.Sprintf("'connector' = 'kafka', 'topic' = '%s', 'properties.bootstrap.servers' = '%s', 'properties.group.id' = '%s', "+
+			"'properties.max.poll.records' = '5000', 'scan.startup.mode' = 'earliest-offset', 'scan.topic-partition-discovery.interval' = '0'%s",
+			j.topic(in.name), j.kafka.bootstrap, j.id, bound)
+		if j.w.protobuf {
+			sql.WriteString(flinkProtobufSource(in, watermark, options))
+		} else {
+			fmt.Fprintf(&sql, "CREATE TEMPORARY TABLE %s (%s%s) WITH ('format' = 'json', %s);\n", in.name, strings.Join(columns, ", "), watermark, options)
+		}
 	}
 	return sql.String()
 }
