@@ -6,12 +6,12 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/service/subscribers"
 )
 
-// Subscribers lists the named subscribers, whose changes are retained too.
+// Subscribers are the named subscribers, whose changes are retained too.
 type Subscribers interface {
-	List(context.Context) ([]subscribers.Subscriber, error)
+	// Held returns the tick after which each view with subscribers must retain its changes, by the view's name.
+	Held(context.Context) (map[string]ids.Tick, error)
 }
 
 // hasSubscribers reports whether the cluster has ever had a named subscriber.
@@ -34,16 +34,10 @@ func (r *Runner) subscribed(c *catalogcache.Snapshot) (out []durableReader) {
 
 // refreshSubscribers reads the positions of the named subscribers.
 func (r *Runner) refreshSubscribers(ctx context.Context, c *catalogcache.Snapshot) {
-	list, err := r.Subscribers.List(ctx)
+	held, err := r.Subscribers.Held(ctx)
 	if err != nil {
 		r.Log.Debug("cannot read the positions of subscribers", "error", err)
 		return
-	}
-	held := map[string]ids.Tick{}
-	for _, s := range list {
-		if tick, ok := held[s.View]; !ok || s.Held < tick {
-			held[s.View] = s.Held
-		}
 	}
 	r.mu.Lock()
 	r.held = held

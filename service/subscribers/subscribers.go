@@ -130,3 +130,15 @@ func (s *Store) List(ctx context.Context) (list []Subscriber, err error) {
 	slices.SortFunc(list, func(a, b Subscriber) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.View, b.View)) })
 	return list, err
 }
+
+// Held returns the tick after which each view with subscribers must retain its changes, by the view's name.
+func (s *Store) Held(ctx context.Context) (map[string]ids.Tick, error) {
+	list, err := s.List(ctx)
+	held := map[string]ids.Tick{}
+	for _, row := range list {
+		if tick, ok := held[row.View]; !ok || row.Held < tick {
+			held[row.View] = row.Held
+		}
+	}
+	return held, err
+}
