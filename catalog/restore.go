@@ -60,10 +60,8 @@ func Restore(r RestoreOptions) (*Restored, error) {
 		return nil, err
 	}
 	out := &Restored{State: st, Peers: slices.Clone(r.Peers), FirstUnknown: ids.StreamID(st.NextObjectId), StaleNumbers: !stateHas(st, backupsHaveReservedNumbers)}
-	// Kafka topic IDs are derived from the cluster ID, and consumer groups would lose their offsets if they changed.
-	if st.LastBroker > 0 && st.TopicsClusterId == "" {
-		st.TopicsClusterId = st.ClusterId
-	}
+	// Topic IDs are derived from the cluster ID, and consumer groups and named consumers would lose their offsets if they changed.
+	st.TopicsClusterId = cmp.Or(st.TopicsClusterId, st.ClusterId)
 	w, cmd := newWorkingState(st), header{}
 	migrate(w, cmd, CurrentVersion)
 	st.Version, st.RestoredTick = CurrentVersion, uint64(r.At)
