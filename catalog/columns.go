@@ -118,11 +118,7 @@ func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.Alt
 		if c.Message != "" {
 			e.changed, next.DescriptorSet, next.Message = true, c.DescriptorSet, c.Message
 		}
-		allowAltitudes(cmd, next.Reading, next.Columns)
-		// In a table, an UPDATE of another column would change an old REAL but not the indexes over it.
-		if e.of.kind == kindStream || !record.HasReal(old.Columns) {
-			shortenReals(cmd, next.Reading, next.Columns)
-		}
+		updateReading(cmd, old, next)
 		if e.pins && e.of.kind == kindStream && cmd.has(alteredColumnsPinPlans) {
 			next.CreatedTick = cmd.Tick
 			return pinPlans(w, cmd, old)
@@ -216,15 +212,20 @@ func renameInTexts(w *workingState, readers []*internalv1.ViewText) {
 	}
 }
 
-// amendColumns adds a schema to a stream or table that differs only in defaults and declarations, so that a table keeps its rows.
+// amendColumns adds a schema to a stream or table that differs only in defaults and declarations.
 func amendColumns(w *workingState, cmd header, at int, change func([]*millracev1.Column)) error {
+	return amendSchema(w, cmd, at, func(s *millracev1.Schema) { change(s.Columns) })
+}
+
+// amendSchema adds a schema to a stream or table that keeps its columns and their types, so that a table keeps its rows.
+func amendSchema(w *workingState, cmd header, at int, change func(*millracev1.Schema)) error {
 	old := w.st.Streams[at]
 	// While ALTER TABLE builds new rows, the current ones have other columns than the log.
 	if rows := RowsOf(w.st, old.Stream.Id); rows != nil && Pending(w.st, rows.Id) != nil && rows.Schema != old.Stream.Schema && cmd.has(rebuildsBlockAmendments) {
 		return beingReplaced(objectOf(rows), "change its sequences and types")
 	}
 	next, err := formats.NewSchema(old.Stream, func(s *millracev1.Schema) error {
-		change(s.Columns)
+		change(s)
 		return nil
 	})
 	if err != nil {
@@ -311,6 +312,15 @@ func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
 			def.Reads = moved(v.Reads)
 			depgraph.Redirect(def, old.id, to.Id)
 		}
+	}
+}
+
+// updateReading applies the current rules for altitudes and REAL to the next schema of a stream or table.
+func updateReading(cmd header, old *streamv1.Stream, next *millracev1.Schema) {
+	allowAltitudes(cmd, next.Reading, next.Columns)
+	// In a table, an UPDATE of another column would change an old REAL but not the indexes over it.
+	if len(old.PrimaryKey) == 0 || !record.HasReal(old.Columns) {
+		shortenReals(cmd, next.Reading, next.Columns)
 	}
 }
 

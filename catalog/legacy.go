@@ -1,11 +1,16 @@
 package catalog
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // This file migrates the objects of earlier releases. RaiseVersion does so in a running cluster, and Restore in the catalog of a backup.
@@ -23,6 +28,7 @@ func migrate(w *workingState, cmd header, version uint32) {
 	}
 	if w.st.Version <= release05 && version > release05 {
 		clearEarlierRules(w)
+		updateReadings(w, header{Version: version})
 		startUpgrade(w, cmd)
 	}
 }
@@ -74,6 +80,25 @@ func clearEarlierRules(w *workingState) {
 			if f.NoBigint {
 				w.editView(at).Calls[i].NoBigint = false
 			}
+		}
+	}
+}
+
+// updateReadings makes each stream and table decode its later records by the current rules. The stored records keep their schemas.
+func updateReadings(w *workingState, cmd header) {
+	for at, def := range w.st.Streams {
+		s := def.Stream
+		if s.Log != 0 || s.Source != nil || def.ChangelogOf != 0 || def.Internal { // the columns of these cannot be altered either
+			continue
+		}
+		next := &millracev1.Schema{Columns: s.Columns, Reading: proto.CloneOf(s.Reading)}
+		if s.Format == formats.Protobuf {
+			next.Reading = cmp.Or(next.Reading, &millracev1.Reading{Version: record.ReadingExact})
+			next.Reading.ProtobufDefaults = true
+		}
+		if updateReading(cmd, s, next); !proto.Equal(next.Reading, s.Reading) {
+			// An upgrade cannot be rejected, so a table whose rows are being rebuilt keeps its rules until it is altered.
+			_ = amendSchema(w, cmd, at, func(s *millracev1.Schema) { s.Reading = next.Reading })
 		}
 	}
 }

@@ -407,11 +407,8 @@ func ChangedReading(s *syntax.AlterColumns, obj *sql.Object) (*millracev1.Readin
 		return nil, nil
 	}
 	r, err := s.Src.Reading(obj.Stream.Reading, s.Options)
-	// The catalog applies the current rules for altitudes and REAL to each new schema, so stating the version again is a change for an older stream.
-	older := r != nil && (!r.Altitudes && record.HasGeometry(obj.Stream.Columns) || !r.ShortestReals && obj.Kind == syntax.ObjectStream && record.HasReal(obj.Stream.Columns))
-	restated := older && slices.ContainsFunc(s.Options, func(o syntax.Option) bool { return o.Name == "reading" })
 	switch {
-	case err != nil || proto.Equal(r, obj.Stream.Reading) && !restated:
+	case err != nil || proto.Equal(r, obj.Stream.Reading):
 		return nil, err
 	case r == nil:
 		return &millracev1.Reading{Version: record.ReadingExact}, nil

@@ -69,7 +69,6 @@ func TestCorrectionsOfExistingObjects(t *testing.T) {
 	awaitUpgrade(t, n)
 	n.Await("SELECT * FROM converted", `[[1234567890123456789 1 2]]`)
 
-	n.SQL("ALTER STREAM feed SET (reading = 3)")
 	post(t, n, "/ingest/feed", `{"g":`+highPoint+`}`)
 	n.Await("SELECT count(*), (SELECT count(*) FROM dead_letters('feed')) FROM feed", "[[1 1]]")
 

@@ -14,6 +14,10 @@ import (
 // wide is a number that a REAL holds exactly. A cast to REAL used to keep it, and now gives 19.99.
 const wide = "19.989999771118164"
 
+// asProtobuf has the proto3 messages M { int64 id = 1; N n = 2; float r = 3; } and N { int32 v = 1; }.
+const asProtobuf = " WITH (format = 'protobuf', message = 'M', descriptor = " +
+	"'CkwKB20ucHJvdG8iKQoBTRIKCgJpZBgBIAEoAxINCgFuGAIgASgLMgIuThIJCgFyGAMgASgCIg4KAU4SCQoBdhgBIAEoBWIGcHJvdG8z')"
+
 // programsOf05 has an object for each outcome of the upgrade job.
 var programsOf05 = []string{
 	"CREATE TABLE gauges (id INT PRIMARY KEY, level DOUBLE PRECISION)",
@@ -43,6 +47,10 @@ var programsOf05 = []string{
 	"CREATE TABLE derived (id INT PRIMARY KEY, level DOUBLE PRECISION, short BOOLEAN GENERATED ALWAYS AS (level::real = 19.99) STORED)",
 	"CREATE TABLE colliding (id INT PRIMARY KEY, level DOUBLE PRECISION)", "CREATE UNIQUE INDEX one_each ON colliding ((level::real))",
 	"CREATE TABLE checked (level DOUBLE PRECISION CONSTRAINT not_short CHECK (level::real <> 19.99))",
+
+	"CREATE STREAM messages (id BIGINT, n JSONB, r REAL)" + asProtobuf, "CREATE TABLE message_rows (id BIGINT PRIMARY KEY, n JSONB)" + asProtobuf,
+	"CREATE MATERIALIZED VIEW zeros AS SELECT id, n ->> 'v' AS v FROM messages",
+	`INSERT INTO messages VALUES (1, '{"v": 0}', 19.99)`, `INSERT INTO message_rows VALUES (1, '{"v": 0}')`, "SELECT * FROM zeros, message_rows",
 
 	"INSERT INTO gauges VALUES (1, " + wide + "), (2, " + wide + "), (3, 0.5)", "INSERT INTO pulses VALUES (1, " + wide + "), (2, " + wide + ")",
 	"INSERT INTO derived VALUES (1, " + wide + ")", "INSERT INTO colliding VALUES (1, " + wide + "), (2, 19.99)", "INSERT INTO checked VALUES (" + wide + ")",
@@ -189,6 +197,17 @@ func TestOutcomesOfUpgrade(t *testing.T) {
 	n.Await("SELECT * FROM resting ORDER BY 1", "[[f] [t]]")
 	n.Await("SELECT id FROM colliding WHERE level::real = 19.99::real", "[[1]]")
 	verifyViews(t, n)
+}
+
+// The records that 0.5.0 has stored keep their values, and later ones are decoded by the current rules.
+func TestUpgradeAppliesDecodingRules(t *testing.T) {
+	n := openPrograms(t, "14ea9513")
+	awaitUnmigrated(t, n, "checked", "colliding", "reported", "resting")
+	execute(t, n, `INSERT INTO messages VALUES (2, '{"v": 0}', 19.99)`, `INSERT INTO message_rows VALUES (2, '{"v": 0}')`)
+	n.Restart()
+	n.Await("SELECT id, n, r = '19.99' FROM messages ORDER BY id", `[[1 {} f] [2 {"v": 0} t]]`)
+	n.Await("SELECT * FROM message_rows ORDER BY id", `[[1 {}] [2 {"v": 0}]]`)
+	n.Await("SELECT id, v IS NULL FROM zeros ORDER BY id", "[[1 t] [2 f]]")
 }
 
 // TestInterruptedUpgrade kills the node once the job has begun its first replacement. The operator then accepts what is left.
