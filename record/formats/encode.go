@@ -29,6 +29,9 @@ type Encoder struct {
 	event  int   // the column of the stream's WATERMARK, whose times must be possible; -1: there is none
 	width  int   // of the rows
 	stored []int // the columns of the rows that records contain; nil: all
+
+	stream   *streamv1.Stream
+	readBack *readBack // created by AsStored
 }
 
 // NewEncoder returns an encoder for s. An invalid definition is fault.Invalid.
@@ -37,7 +40,7 @@ func NewEncoder(s *streamv1.Stream) (*Encoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Encoder{cols: cols, format: s.Format, ahead: aheadOf(s)}
+	e := &Encoder{stream: s, cols: cols, format: s.Format, ahead: aheadOf(s)}
 	if e.reads, err = record.ReadingOf(s); err != nil {
 		return nil, err
 	}
@@ -73,10 +76,7 @@ func NewEncoder(s *streamv1.Stream) (*Encoder, error) {
 		for i := range cols {
 			fields[i] = cols[i].Field
 		}
-		if e.pb, err = protobuf.NewEncoder(fields, m, e.reads); err == nil && len(s.PrimaryKey) > 0 {
-			err = e.pb.RequireDerived()
-		}
-		if err != nil {
+		if e.pb, err = protobuf.NewEncoder(fields, m, e.reads); err != nil {
 			return nil, err
 		}
 	case Raw:

@@ -24,48 +24,19 @@ type Encoder struct {
 	message *Message
 	columns []binding
 	reading *record.Reading
-
-	derived []Column // the cases of oneofs and the paths, whose values can follow from other columns
-	reader  *Decoder // of derived; nil unless RequireDerived has been called
 }
 
 // NewEncoder returns an Encoder for rows with some columns. reading may be nil. A column that does not match is an error of kind fault.Invalid.
 func NewEncoder(columns record.Schema, m *Message, reading *record.Reading) (*Encoder, error) {
 	e := &Encoder{message: m, reading: reading}
-	for i, column := range columns {
+	for _, column := range columns {
 		b, err := bind(column, m.desc, m.desc)
 		if err != nil {
 			return nil, record.ColumnError(column.Name, err)
 		}
-		if e.columns = append(e.columns, b); b.form == formCase || strings.Contains(b.name, ".") {
-			e.derived = append(e.derived, Column{Field: column, At: i, Wanted: true})
-		}
+		e.columns = append(e.columns, b)
 	}
 	return e, nil
-}
-
-// RequireDerived makes Append reject NULL in the case of a oneof or in a path if another column gives it a value. A table needs that, because its
-// constraints are checked on the row, and not on the message.
-func (e *Encoder) RequireDerived() (err error) {
-	if len(e.derived) > 0 {
-		e.reader, err = NewDecoder(e.derived, e.message, e.message, e.reading)
-	}
-	return err
-}
-
-// checkDerived implements RequireDerived for a row and its message.
-func (e *Encoder) checkDerived(row []record.Value, message []byte) error {
-	stored := slices.Clone(row)
-	if err := e.reader.Decode(message, stored); err != nil {
-		return err
-	}
-	for _, c := range e.derived {
-		if row[c.At].Null && !stored[c.At].Null {
-			return record.ColumnError(c.Name, fault.SQL(fault.Invalid, "23502", "it is NULL, but the row's other columns make it %s; set it to that value",
-				excerpt.Quote(string(record.AppendTextValue(nil, stored[c.At])))))
-		}
-	}
-	return nil
 }
 
 var errNull = fault.SQL(fault.Invalid, "23502", "NULL cannot be stored, because the protobuf field has a default; declare it optional in the message, without a default")
@@ -80,11 +51,6 @@ func (e *Encoder) Append(dst []byte, row []record.Value) ([]byte, error) {
 	out, failed, err := e.appendFields(dst, e.columns, row)
 	if err != nil {
 		return dst, record.ColumnError(failed.name, err)
-	}
-	if e.reader != nil && !e.UnsetNulls { // converted records are checked after they are decoded
-		if err := e.checkDerived(row, out[len(dst):]); err != nil {
-			return dst, err
-		}
 	}
 	return out, nil
 }

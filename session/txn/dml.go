@@ -363,8 +363,15 @@ func (c *changeStatement) changes(ctx context.Context, snap *reading.Snapshot, r
 	if err := c.wr.checkPolicies(ctx, c.ch.Existing, snap, rows, nil); err != nil {
 		return nil, err
 	}
-	if err := c.wr.checkPolicies(ctx, c.ch.Updated, snap, &record.Delta{N: rows.N, Cols: rows.Cols[n:]}, nil); err != nil {
-		return nil, err
+	var become *record.Delta
+	if c.ch.Kind != dml.ChangeDelete {
+		var err error
+		if become, err = c.enc.AsStored(&record.Delta{N: rows.N, Cols: rows.Cols[n : 2*n]}); err != nil {
+			return nil, err
+		}
+		if err := c.wr.checkPolicies(ctx, c.ch.Updated, snap, become, nil); err != nil {
+			return nil, err
+		}
 	}
 	was := &record.Delta{N: rows.N, Cols: rows.Cols[:n]}
 	returning := rows.Cols[len(rows.Cols)-len(c.ch.Returned):]
@@ -391,7 +398,6 @@ func (c *changeStatement) changes(ctx context.Context, snap *reading.Snapshot, r
 			c.put(w, key, nil, was, i, nil, 0)
 			continue
 		}
-		become := &record.Delta{N: rows.N, Cols: rows.Cols[n : 2*n]}
 		value, err := c.row(w, become, i, i, 0)
 		if err != nil {
 			return nil, err

@@ -30,6 +30,9 @@ func (c *changeStatement) inserts(ctx context.Context, snap *reading.Snapshot, r
 	}
 	rows, err := generate(c.generated, c.ch.Table.Name, rows)
 	if err == nil {
+		rows, err = c.enc.AsStored(rows)
+	}
+	if err == nil {
 		err = c.wr.checkPolicies(ctx, c.ch.Inserted, snap, rows, nil)
 	}
 	if err != nil {
@@ -148,7 +151,10 @@ func (c *changeStatement) updates(ctx context.Context, snap *reading.Snapshot, f
 	if err != nil || d == nil {
 		return out, err
 	}
-	out.rows, out.update = &record.Delta{N: d.N, Cols: d.Cols[2:]}, d.Cols[1].Bools
+	out.update = d.Cols[1].Bools
+	if out.rows, err = c.enc.AsStored(&record.Delta{N: d.N, Cols: d.Cols[2:]}); err != nil {
+		return nil, err
+	}
 	for i := range d.N {
 		out.at[int(d.Cols[0].Ints[i])] = i
 	}

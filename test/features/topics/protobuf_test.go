@@ -208,10 +208,28 @@ func TestProtobufTableChecksDerivedColumns(t *testing.T) {
 	n.SQL(`CREATE TABLE trips (id TEXT PRIMARY KEY, event TEXT UNIQUE, started TEXT, fare STRUCT<cents BIGINT>, "fare.cents" BIGINT CHECK ("fare.cents" > 0))
 		WITH (proto = $$%s$$)`, tripV1)
 	n.SQL("INSERT INTO trips VALUES ('a', 'started', 'x', ROW(1), 1), ('b', NULL, NULL, NULL, NULL)")
-	n.refuses("INSERT INTO trips (id, started) VALUES ('c', 'y')", `make it "started"`)
+	n.refuses("INSERT INTO trips (id, started) VALUES ('c', 'y')", "unique")
 	n.refuses("INSERT INTO trips (id, event, started) VALUES ('c', 'started', 'y')", "unique")
-	n.refuses("UPDATE trips SET fare = ROW(0) WHERE id = 'b'", `make it "0"`)
+	n.refuses("UPDATE trips SET fare = ROW(0) WHERE id = 'b'", "check constraint")
+	n.refuses("INSERT INTO trips (id, fare) VALUES ('c', ROW(NULL))", "check constraint")
+	n.refuses("INSERT INTO trips (id) VALUES ('b') ON CONFLICT (id) DO UPDATE SET fare = ROW(0)", "check constraint")
 	n.expect("SELECT id, event, fare FROM trips ORDER BY id", "[[a started (1)] [b <NULL> <NULL>]]")
+}
+
+// Keys and constraints apply to a value as the record's format stores it.
+func TestTablesCheckStoredValues(t *testing.T) {
+	n := start(t)
+	n.register("by_avro-value", object{"schema": `{"type": "record", "name": "M", "fields": [{"name": "id", "type": "long"}, {"name": "x", "type": "float"}]}`})
+	for table, options := range map[string]string{"by_avro": "format = 'avro'", "by_protobuf": `proto = 'syntax = "proto3"; message M { int64 id = 1; float x = 2; }'`} {
+		n.SQL("CREATE TABLE %s (id BIGINT PRIMARY KEY, x DOUBLE PRECISION CHECK (x < 2)) WITH (%s)", table, options)
+		n.expect("INSERT INTO "+table+" VALUES (1, 1.00000000001) RETURNING *", "[[1 1]]")
+		n.refuses("INSERT INTO "+table+" VALUES (2, 1.99999999999)", "check constraint")
+		n.refuses("UPDATE "+table+" SET x = 1.99999999999", "check constraint")
+		n.expect("SELECT * FROM "+table, "[[1 1]]")
+	}
+	n.SQL(`CREATE TABLE by_enum (PRIMARY KEY (e)) WITH (proto = 'syntax = "proto3"; message M { E e = 1; } enum E { A = 0; B = 1; }')`)
+	n.SQL("INSERT INTO by_enum VALUES ('1')")
+	n.refuses("INSERT INTO by_enum VALUES ('B')", "duplicate key")
 }
 
 func TestProtobufByCommandsAndHTTP(t *testing.T) {
