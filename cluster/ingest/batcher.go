@@ -74,7 +74,7 @@ func (b *batcher) add(ctx context.Context, def *streamv1.Stream, records formats
 func (b *batcher) place(def *streamv1.Stream, records formats.BatchBuilder, partitions int) (map[ids.PartitionID]*formats.BatchBuilder, error) {
 	sticky := ids.PartitionID(b.spread.Add(1) % uint32(partitions)) // one request's keyless records stay together
 	keyColumn := formats.HasKey(def)
-	if !keyColumn && records.Count() > 0 && !hasKeys(records) {
+	if !keyColumn && records.Count() > 0 && !records.MayHaveKeys() {
 		return map[ids.PartitionID]*formats.BatchBuilder{sticky: &records}, nil
 	}
 	def, err := b.appender.Avro.Admit(b.appender.open, def, records.Values)
@@ -104,15 +104,6 @@ func (b *batcher) place(def *streamv1.Stream, records formats.BatchBuilder, part
 		share.AddWithHeaders(key, hasKey, it.Value(), it.EncodedHeaders())
 	}
 	return shares, nil
-}
-
-func hasKeys(records formats.BatchBuilder) bool {
-	for it := formats.NewIter(records.Payload()); it.Next(); {
-		if _, hasKey := it.Key(); hasKey {
-			return true
-		}
-	}
-	return false
 }
 
 // tombstone reports whether a record deletes the row with its key.

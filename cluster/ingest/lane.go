@@ -45,7 +45,7 @@ type lane struct {
 // openBatch is a batch that has not been acknowledged, and the calls that wait for it.
 type openBatch struct {
 	number uint64
-	b      formats.BatchBuilder
+	bytes  int
 	keys   []uint64 // for a table, the hashes of the records' keys
 	seen   ids.Tick
 	parts  []part
@@ -54,15 +54,23 @@ type openBatch struct {
 	until time.Time         // when to stop resending
 }
 
-// add appends a part. The first one is not copied, because often no other follows.
 func (o *openBatch) add(p part) {
-	if len(o.parts) == 0 {
-		o.b = p.records
-	} else {
-		o.b.AddAll(p.records)
-	}
+	o.bytes += p.records.Bytes()
 	o.keys = commits.AppendKeyHashes(o.keys, p.def, p.records)
 	o.seen, o.parts = max(o.seen, p.seen), append(o.parts, p)
+}
+
+// join returns the batch with the records of all parts. It copies them once, or not at all if there is only one part.
+func (o *openBatch) join(p ids.PartitionID) *millracev1.Batch {
+	if len(o.parts) == 1 {
+		return o.parts[0].records.Batch(p)
+	}
+	var all formats.BatchBuilder
+	all.Grow(0, o.bytes)
+	for _, part := range o.parts {
+		all.AddAll(part.records)
+	}
+	return all.Batch(p)
 }
 
 func byNumber(a, b *openBatch) int { return cmp.Compare(a.number, b.number) }
@@ -76,7 +84,7 @@ func (l *lane) add(ctx context.Context, p part) {
 			l.queue.enter()
 		}
 		o := l.open
-		if p.records = rest.Cut(batchBytes-o.b.Bytes(), len(o.parts) == 0); p.records.Count() > 0 {
+		if p.records = rest.Cut(batchBytes-o.bytes, len(o.parts) == 0); p.records.Count() > 0 {
 			o.add(p)
 		}
 		if rest.Count() > 0 {
@@ -122,7 +130,7 @@ func (l *lane) send(ctx context.Context) {
 func (l *lane) deliver(ctx context.Context, o *openBatch) {
 	ap, def := l.queue.appender, o.parts[0].def
 	if o.batch == nil {
-		o.until, o.batch = time.Now().Add(ap.StatementTimeout), o.b.Batch(l.partition)
+		o.until, o.batch = time.Now().Add(ap.StatementTimeout), o.join(l.partition)
 		o.batch.Width = uint32(l.width)
 		ap.compressor.compress(o.batch, nil, ap.replicas(def, int(l.partition)), ap.Logs.PendingBytes())
 	}
@@ -183,8 +191,8 @@ func (l *lane) answered(o *openBatch, a *millracev1.Appended, err error) {
 }
 
 func (o *openBatch) finish(a *millracev1.Appended, err error) {
-	if err == nil && int(a.Count) != o.b.Count() {
-		err = fault.New(fault.Internal, "partition %d acknowledged %d of %d records", o.batch.Partition, a.Count, o.b.Count())
+	if err == nil && a.Count != o.batch.Count {
+		err = fault.New(fault.Internal, "partition %d acknowledged %d of %d records", o.batch.Partition, a.Count, o.batch.Count)
 	}
 	offset := a.GetBaseOffset()
 	for _, p := range o.parts {

@@ -42,6 +42,7 @@ type Decoder struct {
 
 	schema record.Schema
 	out    []outColumn
+	cols   []declared     // those that records contain
 	values []record.Value // of the current record, one for each declared column
 	format recordFormat
 	pins   *pinnedSchemas // of format; nil if its records name no schemas
@@ -209,6 +210,7 @@ func newDecoder(s *streamv1.Stream, columns []string, others schemas) (*Decoder,
 	if c := d.computed; c != nil {
 		cols = slices.Concat(cols[:c.column], cols[c.column+1:])
 	}
+	d.cols = cols
 	d.format, err = newFormat(s, cols)
 	switch f := d.format.(type) {
 	case *avroFormat:
@@ -317,20 +319,19 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 		}
 	}
 	it := NewIter(raw)
-	if run := d.beginRun(len(raw), &m, out, dead); run != nil {
-		for offset := m.BaseOffset; it.Next(); offset++ {
-			run.add(&it, offset+it.erased)
-		}
-		run.end()
-		return it.err
-	}
+	run := d.beginRun(len(raw), &m, out, dead)
+	defer run.end()
 	for offset := m.BaseOffset; it.Next(); offset++ {
 		if d.pins != nil {
 			if err := d.pins.prepare(it.value, m.Tick, d.AvroSource); err != nil {
 				return err
 			}
 		}
-		d.add(&it, offset+it.erased, &m, out, dead)
+		if run != nil {
+			run.add(&it, offset+it.erased)
+		} else {
+			d.add(&it, offset+it.erased, &m, out, dead)
+		}
 	}
 	return it.err
 }

@@ -18,7 +18,7 @@ func (l RowLayouts) Of(row int) Layout {
 }
 
 // appendLayouts appends those of the run's records, which will be the next rows of the output.
-func (r *jsonRun) appendLayouts(dst RowLayouts) RowLayouts {
+func (r *run) appendLayouts(dst RowLayouts) RowLayouts {
 	for len(dst) < r.out.N {
 		dst = append(dst, 0)
 	}
@@ -28,7 +28,7 @@ func (r *jsonRun) appendLayouts(dst RowLayouts) RowLayouts {
 	return dst
 }
 
-func (r *jsonRun) layout(slots []jsonSlot, value []byte) Layout {
+func (r *run) layout(slots []jsonSlot, value []byte) Layout {
 	if slots[len(r.cols)].end != 0 { // it has undeclared members
 		return 0
 	}

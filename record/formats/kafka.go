@@ -51,10 +51,6 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *record.Delta, dead Dead
 		if skips && it.value == nil {
 			continue // it says that earlier records of the key may go, and is none itself
 		}
-		if run != nil {
-			run.add(&it, offset)
-			continue
-		}
 		if d.pins != nil {
 			if d.others.stream.Format == Avro && hasSchemaHeader(&in.Record) {
 				if dead != nil {
@@ -63,10 +59,15 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *record.Delta, dead Dead
 				continue
 			}
 			if err := d.pins.prepare(it.value, m.Tick, d.AvroSource); err != nil {
+				run.end()
 				return err
 			}
 		}
-		d.add(&it, offset, m, out, dead)
+		if run != nil {
+			run.add(&it, offset)
+		} else {
+			d.add(&it, offset, m, out, dead)
+		}
 	}
 	run.end()
 	if cap(d.unpacked) > maxKeptUnpacked {

@@ -64,23 +64,28 @@ func newProtobufFormat(s *streamv1.Stream, cols []declared, r *record.Reading) (
 }
 
 func (f *protobufFormat) read(value []byte, out []record.Value) error {
+	d, message, err := f.open(value)
+	if err != nil {
+		return err
+	}
+	return d.Decode(message, out)
+}
+
+// open returns the message in a record, and its decoder.
+func (f *protobufFormat) open(value []byte) (_ *protobuf.Decoder, message []byte, err error) {
 	if len(value) == 0 || value[0] != 0 || f.legacy {
-		return f.plain.Decode(value, out)
+		return f.plain, value, nil
 	}
 	w := f.last
 	if w == nil || !bytes.HasPrefix(value, w.prefix) {
-		var err error
 		if w, err = f.writer(value); err != nil {
-			return err
+			return nil, nil, err
 		}
 	}
 	if w.pinned != nil && !f.pins.inForce(w.pinned) {
-		return f.pins.unknown(w.pinned.Id)
+		return nil, nil, f.pins.unknown(w.pinned.Id)
 	}
-	if w.err != nil {
-		return w.err
-	}
-	return w.decoder.Decode(value[len(w.prefix):], out)
+	return w.decoder, value[len(w.prefix):], w.err
 }
 
 // writer returns the decoder for the prefix of a record.

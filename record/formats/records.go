@@ -42,9 +42,9 @@ func EncodeRecords(records []*millracev1.Record) (b BatchBuilder) {
 // ParseRecords returns a builder with the records of an encoded millrace.v1.Records. It shares their memory if they are encoded as a builder would
 // encode them. Errors: fault.Invalid.
 func ParseRecords(encoded []byte) (BatchBuilder, error) {
-	count, size, it := 0, 0, NewIter(encoded)
+	count, size, keyed, it := 0, 0, false, NewIter(encoded)
 	for it.Next() && (it.headers == nil || onlyHeaders(it.headers)) {
-		count++
+		count, keyed = count+1, keyed || it.hasKey
 		size += 1 + protowire.SizeBytes(recordSize(it.key, it.hasKey, it.value, it.headers))
 		if size != len(encoded)-len(it.rest) {
 			return reencode(encoded)
@@ -53,7 +53,7 @@ func ParseRecords(encoded []byte) (BatchBuilder, error) {
 	if size != len(encoded) {
 		return reencode(encoded)
 	}
-	return BatchBuilder{buf: slices.Clip(encoded), count: count}, nil
+	return BatchBuilder{buf: slices.Clip(encoded), count: count, keyed: keyed}, nil
 }
 
 // reencode is ParseRecords for records with unknown, repeated or omitted fields, and for malformed ones.
@@ -75,7 +75,7 @@ func (b *BatchBuilder) Cut(bytes int, atLeastOne bool) (head BatchBuilder) {
 			end = len(b.buf) - len(it.rest)
 		}
 	}
-	head = BatchBuilder{buf: b.buf[:end:end], count: count}
+	head = BatchBuilder{buf: b.buf[:end:end], count: count, keyed: b.keyed}
 	b.buf, b.count = b.buf[end:], b.count-count
 	return head
 }
@@ -83,7 +83,7 @@ func (b *BatchBuilder) Cut(bytes int, atLeastOne bool) (head BatchBuilder) {
 // AddAll appends a copy of other records.
 func (b *BatchBuilder) AddAll(other BatchBuilder) {
 	b.Grow(0, len(other.buf))
-	b.buf, b.count = append(b.buf, other.buf...), b.count+other.count
+	b.buf, b.count, b.keyed = append(b.buf, other.buf...), b.count+other.count, b.keyed || other.keyed
 }
 
 // Values yields the values of the records.

@@ -27,6 +27,7 @@ const (
 type BatchBuilder struct {
 	buf   []byte
 	count int
+	keyed bool // a record may have a key
 }
 
 // Add appends a record; it copies key and value. hasKey false: the record has no key.
@@ -44,7 +45,7 @@ func (b *BatchBuilder) AddWithHeaders(key []byte, hasKey bool, value, headers []
 	b.buf = append(b.buf, tagRecordsRecord)
 	b.buf = protowire.AppendVarint(b.buf, uint64(recordSize(key, hasKey, value, headers)))
 	if hasKey {
-		b.buf = append(b.buf, tagRecordKey)
+		b.buf, b.keyed = append(b.buf, tagRecordKey), true
 		b.buf = protowire.AppendBytes(b.buf, key)
 	}
 	b.buf = append(b.buf, tagRecordValue)
@@ -75,6 +76,9 @@ func (b *BatchBuilder) Bytes() int { return len(b.buf) }
 // Count returns how many records were added.
 func (b *BatchBuilder) Count() int { return b.count }
 
+// MayHaveKeys returns false only if no record has a key.
+func (b *BatchBuilder) MayHaveKeys() bool { return b.keyed }
+
 // Payload returns the encoded Records; it belongs to the builder and is valid until the next Add or Reset.
 func (b *BatchBuilder) Payload() []byte { return b.buf }
 
@@ -84,7 +88,7 @@ func (b *BatchBuilder) Batch(p ids.PartitionID) *millracev1.Batch {
 }
 
 // Reset empties the batch and keeps its memory.
-func (b *BatchBuilder) Reset() { b.buf, b.count = b.buf[:0], 0 }
+func (b *BatchBuilder) Reset() { *b = BatchBuilder{buf: b.buf[:0]} }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 

@@ -19,10 +19,9 @@ type Column struct {
 // Decoder decodes the messages of one type. It is not safe for concurrent use.
 type Decoder struct {
 	converter
-	root   messageReader
-	direct *directReader // may be nil
-	json   jsonWriter
-	left   budget
+	root messageReader
+	json jsonWriter
+	left budget
 }
 
 // messageReader reads a message at one place in the columns' types. Those types are not recursive, so it can keep its own state.
@@ -67,7 +66,6 @@ func NewDecoder(columns []Column, reader, writer *Message, reading *record.Readi
 		}
 		d.addField(&d.root, &b, c.At, c.Wanted)
 	}
-	d.direct = newDirectReader(&d.root)
 	return d, nil
 }
 
@@ -116,9 +114,6 @@ func (d *Decoder) addField(r *messageReader, b *binding, at int, wanted bool) in
 // call. An error is fault.Invalid, and does not depend on which columns are wanted.
 func (d *Decoder) Decode(message []byte, out []record.Value) error {
 	d.reset()
-	if d.left = maxDecodedBytes; d.direct != nil && d.readDirect(message, out) {
-		return nil
-	}
 	d.left = maxDecodedBytes
 	failed, err := d.readMessage(&d.root, message, out)
 	if failed != nil {
@@ -134,39 +129,42 @@ func (d *Decoder) readMessage(r *messageReader, b []byte, out []record.Value) (*
 	}
 	for i := range r.fields {
 		f := &r.fields[i]
-		s, v := &r.slots[f.slot], &out[f.at]
-		if s.count == 0 {
-			if f.wanted {
-				*v = f.absent
-			}
-			continue
-		}
-		var err error
-		switch v.Null = false; {
-		case f.list:
-			err = d.readArray(f, b, s, v)
-		case f.form == formScalar && isNumber(f.wire):
-			err = d.scalar(f.scalar, s.bits, nil, v)
-		case f.form == formScalar:
-			err = d.scalar(f.scalar, 0, bytesAt(b, s.bits), v)
-		case f.form == formCase:
-			v.Bytes = f.cases[int32(s.bits)]
-		case f.legacy != nil:
-			err = f.legacy.read(d, f.values(b, s), v)
-		case f.form == formJSON:
-			d.json.begin(f.wanted)
-			err = d.endJSON(d.json.writeField(f.json, b, s), v)
-		default:
-			var data []byte
-			if _, data, err = f.last(b, s, f.merge, &d.left); err == nil {
-				err = d.readValue(f, 0, data, v)
-			}
-		}
-		if err != nil {
+		if err := d.convert(f, b, &r.slots[f.slot], &out[f.at]); err != nil {
 			return f, err
 		}
 	}
 	return nil, nil
+}
+
+// convert converts a field of a scanned message.
+func (d *Decoder) convert(f *fieldReader, b []byte, s *slot, v *record.Value) error {
+	if s.count == 0 {
+		if f.wanted {
+			*v = f.absent
+		}
+		return nil
+	}
+	switch v.Null = false; {
+	case f.list:
+		return d.readArray(f, b, s, v)
+	case f.form == formScalar && isNumber(f.wire):
+		return d.scalar(f.scalar, s.bits, nil, v)
+	case f.form == formScalar:
+		return d.scalar(f.scalar, 0, bytesAt(b, s.bits), v)
+	case f.form == formCase:
+		v.Bytes = f.cases[int32(s.bits)]
+		return nil
+	case f.legacy != nil:
+		return f.legacy.read(d, f.values(b, s), v)
+	case f.form == formJSON:
+		d.json.begin(f.wanted)
+		return d.endJSON(d.json.writeField(f.json, b, s), v)
+	}
+	_, data, err := f.last(b, s, f.merge, &d.left)
+	if err != nil {
+		return err
+	}
+	return d.readValue(f, 0, data, v)
 }
 
 // readValue converts one value of a field.

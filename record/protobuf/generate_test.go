@@ -23,6 +23,8 @@ type compiled struct {
 	*protobuf.Message
 	desc  protoreflect.MessageDescriptor
 	types *dynamicpb.Types
+	set   []byte // the descriptor set
+	parse func([]byte, proto.Message) error
 }
 
 // compile returns the first message of a file.
@@ -45,7 +47,7 @@ func compile(t testing.TB, text string) compiled {
 		t.Fatal(err)
 	}
 	desc, _ := files.FindDescriptorByName(protoreflect.FullName(m.Name()))
-	return compiled{m, desc.(protoreflect.MessageDescriptor), dynamicpb.NewTypes(files)}
+	return compiled{m, desc.(protoreflect.MessageDescriptor), dynamicpb.NewTypes(files), serialized, proto.Unmarshal}
 }
 
 const imports = `import "google/protobuf/any.proto"; import "google/protobuf/duration.proto"; import "google/protobuf/empty.proto";

@@ -21,7 +21,7 @@ import (
 type reader struct {
 	columns    record.Schema
 	all, check *protobuf.Decoder
-	single     []*protobuf.Decoder // for each column alone; most of them read in one pass
+	single     []*protobuf.Decoder // for each column alone
 	values     []record.Value
 }
 
@@ -67,7 +67,29 @@ func (r *reader) decode(t testing.TB, wire []byte) error {
 	if failed != (err != nil) && !strings.Contains(fmt.Sprint(err), "would exceed") { // that limit applies to all columns together
 		t.Fatalf("%x: the verdict is %v, but the failure of a single column is %t", wire, err, failed)
 	}
-	return err
+	r.checkRuns(t, wire, err == nil)
+	return r.all.Decode(wire, r.values)
+}
+
+// checkRuns decodes a record between two empty ones in a Run. The verdict and the values must be those of Decode.
+func (r *reader) checkRuns(t testing.TB, wire []byte, valid bool) {
+	t.Helper()
+	var want []string
+	for i := 0; valid && i < len(r.values); i++ {
+		want = append(want, textOf(r.values[i]))
+	}
+	for _, d := range []*protobuf.Decoder{r.check, r.all} {
+		var run protobuf.Run
+		cols := record.NewDelta(r.columns, 0).Cols
+		if ok := run.Add(d, nil) && run.Add(d, wire) && run.Add(d, nil) && run.Convert(cols); ok != valid {
+			t.Fatalf("%x: a run's verdict is %t, want %t", wire, ok, valid)
+		}
+		for i := 0; d == r.all && i < len(want); i++ {
+			if got := textOf(cols[i].Value(1)); got != want[i] || cols[i].N != 3 {
+				t.Fatalf("%x: column %s is %s, but %s in a run of %d", wire, r.columns[i].Name, want[i], got, cols[i].N)
+			}
+		}
+	}
 }
 
 func textOf(v record.Value) string {
@@ -89,7 +111,7 @@ func (r *reader) String() string {
 func (r *reader) compare(t *testing.T, wire []byte, c compiled) {
 	t.Helper()
 	parsed := dynamicpb.NewMessage(c.desc)
-	if err := errors.Join(proto.Unmarshal(wire, parsed), r.decode(t, wire)); err != nil {
+	if err := errors.Join(c.parse(wire, parsed), r.decode(t, wire)); err != nil {
 		t.Fatal(err)
 	}
 	for i, column := range r.columns {
@@ -108,7 +130,9 @@ func forSchemas(t *testing.T, test func(*testing.T, *schema)) {
 	}
 }
 
-func TestColumnsEqualGooglesLibrary(t *testing.T) {
+func TestColumnsEqualGooglesLibrary(t *testing.T) { testColumns(t, compile) }
+
+func testColumns(t *testing.T, compile func(testing.TB, string) compiled) {
 	forSchemas(t, func(t *testing.T, s *schema) {
 		c := compile(t, s.String())
 		r := newReader(t, c.Columns(), c, c)
@@ -131,8 +155,10 @@ func TestColumnsEqualGooglesLibrary(t *testing.T) {
 	})
 }
 
-// The columns of each version read the plain records of all versions, as Google's library does.
-func TestColumnsAcrossVersions(t *testing.T) {
+func TestColumnsAcrossVersions(t *testing.T) { testVersions(t, compile) }
+
+// testVersions checks that the columns of each version read the plain records of all versions, as Google's library does.
+func testVersions(t *testing.T, compile func(testing.TB, string) compiled) {
 	forSchemas(t, func(t *testing.T, s *schema) {
 		current := compile(t, s.String())
 		columns, history := current.Columns(), []*protobuf.Message{current.Message}
@@ -330,6 +356,25 @@ func FuzzDecode(f *testing.F) {
 			if _, err := r.columns[i].Parse(textOf(v)); err != nil && !v.Null {
 				t.Fatalf("column %s is %s: %v", r.columns[i].Name, textOf(v), err)
 			}
+		}
+	})
+}
+
+// FuzzScan compares the verdict and the values of any bytes with those of Google's library, for the fields that have fast paths.
+func FuzzScan(f *testing.F) {
+	c := proto3(f, `message M { int64 n = 1; string s = 2; google.protobuf.Timestamp at = 3; double x = 4; float y = 5; sint32 z = 6; repeated int64 r = 7;
+		oneof o { int64 a = 8; string b = 9; } int64 far = 16; }`)
+	r := newReader(f, c.Columns(), c, c)
+	f.Add(wireOf(f, c, `n: 300000 s: "text" at { seconds: 1700000000 nanos: 5000 } x: 1.5 y: 2 z: -7 r: [1, 200] a: -1 far: 1`))
+	f.Fuzz(func(t *testing.T, wire []byte) {
+		ours, theirs := r.decode(t, wire), proto.Unmarshal(wire, dynamicpb.NewMessage(c.desc))
+		switch {
+		case ours == nil && theirs == nil:
+			r.compare(t, wire, c)
+		case ours == nil && !strings.Contains(theirs.Error(), "UTF-8"): // we do not validate a string that a later one replaces
+			t.Fatalf("Google's library rejects the record: %v", theirs)
+		case theirs == nil && strings.Contains(ours.Error(), "malformed"):
+			t.Fatalf("Google's library accepts the record: %v", ours)
 		}
 	})
 }

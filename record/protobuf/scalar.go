@@ -109,7 +109,7 @@ func (c *converter) fromInteger(s *scalar, v *record.Value) (err error) {
 	}
 	if s.typ == record.TimestampTZ && c.reading != nil && n > 0 && n < 1e16 {
 		digits := 1
-		for power := int64(10); power <= n; power *= 10 {
+		for power := int64(10); power <= n && c.reading.Unit == record.UnitBySize; power *= 10 {
 			digits++
 		}
 		if micros, ok := c.reading.ScaleEpoch(n, digits); ok {
@@ -201,4 +201,20 @@ func convertTime(t record.Type, b []byte, v *record.Value) error {
 		v.Int = micros
 	}
 	return nil
+}
+
+// commonTimestamp is convertTime for a Timestamp after 1970 whose fields are in order. It is a span of b.
+func commonTimestamp(b []byte, span uint64) (micros int64, ok bool) {
+	const maxSeconds = 1<<35 - 1 // five bytes, and before the year 3059
+	at, end := int(span>>32), int(uint32(span))
+	if end-at < 2 || len(b) < 8 || b[at] != 1<<3 {
+		return 0, false
+	}
+	seconds, size := shortVarint(wordAt(b, at+1))
+	var nanos uint64
+	if at += 1 + size; at+1 < end && b[at] == 2<<3 && size <= 8 {
+		nanos, size = shortVarint(wordAt(b, at+1))
+		at += 1 + size
+	}
+	return int64(seconds*record.MicrosPerSecond + nanos/record.NanosPerMicro), at == end && size <= 8 && seconds <= maxSeconds && nanos <= maxNanos
 }

@@ -2,6 +2,7 @@ package protobuf
 
 import (
 	"encoding/binary"
+	"math/bits"
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -41,13 +42,26 @@ type slot struct {
 	from, to uint32 // the bytes from the first occurrence to the last
 }
 
+// note records an occurrence of the field.
+func (s *slot) note(bits uint64, from, to int) {
+	if s.count == 0 {
+		s.from = uint32(from)
+	}
+	s.bits, s.to = bits, uint32(to)
+	s.count++
+}
+
 // layout assigns slots to the fields of a message that are read.
 type layout struct {
-	dense  []entry // by field number
+	byTag  [0x80]uint8 // for scanCommon: 0 if the field is skipped, uncommonTag, or 1 plus its slot
+	dense  []entry     // by field number
 	sparse map[protowire.Number]entry
 	slots  int
 	oneofs map[protoreflect.OneofDescriptor]int
 }
+
+// uncommonTag marks a field of a oneof, or one whose slot does not fit into a byte.
+const uncommonTag = 0xff
 
 type entry struct {
 	wireTypes uint8 // a bit for each that the field may have; others are skipped like unknown fields
@@ -94,6 +108,13 @@ func (l *layout) addEntry(f protoreflect.FieldDescriptor, oneof int) {
 		e.wireTypes |= 1 << protowire.BytesType // packed, whatever the field declares
 	}
 	l.slots++
+	for wire := range protowire.Type(8) {
+		if tag := protowire.EncodeTag(f.Number(), wire); e.wireTypes>>wire&1 != 0 && tag < uint64(len(l.byTag)) {
+			if l.byTag[tag] = uint8(min(l.slots, uncommonTag)); oneof >= 0 {
+				l.byTag[tag] = uncommonTag
+			}
+		}
+	}
 	switch number := int(f.Number()); {
 	case number < maxDenseNumber:
 		l.dense = append(l.dense, make([]entry, max(0, number+1-len(l.dense)))...)
@@ -108,7 +129,7 @@ func (l *layout) addEntry(f protoreflect.FieldDescriptor, oneof int) {
 // scan fills the slots for a message.
 func (l *layout) scan(b []byte, slots []slot) error {
 	clear(slots)
-	for at := 0; at < len(b); {
+	for at := l.scanCommon(b, 0, slots); at < len(b); {
 		tag, bits, next := readField(b, at)
 		if next < 0 {
 			return fault.SQL(fault.Invalid, "22P03", "malformed protobuf message at byte %d", at)
@@ -121,16 +142,61 @@ func (l *layout) scan(b []byte, slots []slot) error {
 				}
 				oneof.bits, oneof.count = tag>>3, 1
 			}
-			s := &slots[e.slot]
-			if s.count == 0 {
-				s.from = uint32(at)
+			slots[e.slot].note(bits, at, next)
+		}
+		at = l.scanCommon(b, next, slots)
+	}
+	return nil
+}
+
+// scanCommon is scan for the fields from an offset on that have a tag of one byte and a short varint, a length or a double. It makes no calls, so
+// its variables stay in registers. It returns the offset of the first other field, which may be malformed.
+func (l *layout) scanCommon(b []byte, at int, slots []slot) int {
+	for at+1 < len(b) {
+		tag, bits, next := b[at], uint64(b[at+1]), at+2
+		wire, slot := protowire.Type(tag&7), l.byTag[tag&0x7f]
+		if int8(tag) < 8 || wire > protowire.BytesType || slot == uncommonTag {
+			break
+		}
+		if wire == protowire.Fixed64Type || bits >= 0x80 {
+			if len(b) < 8 {
+				break
 			}
-			s.bits, s.to = bits, uint32(next)
-			s.count++
+			size := 8
+			if bits = wordAt(b, at+1); wire != protowire.Fixed64Type {
+				bits, size = shortVarint(bits)
+			}
+			if next = at + 1 + size; size > 8 {
+				break
+			}
+		}
+		if wire == protowire.BytesType {
+			bits, next = span(next, next+int(bits)), next+int(bits) // bits has at most 56
+		}
+		if next > len(b) {
+			break
+		}
+		if slot != 0 {
+			slots[slot-1].note(bits, at, next)
 		}
 		at = next
 	}
-	return nil
+	return at
+}
+
+// wordAt returns the eight bytes at an offset of b, which has at least eight. Those beyond its end are zero.
+func wordAt(b []byte, at int) uint64 {
+	from := min(at, len(b)-8)
+	return binary.LittleEndian.Uint64(b[from:]) >> (uint(at-from) * 8 & 63)
+}
+
+// shortVarint decodes the varint with which a word begins. size is 9 if it does not end in the word.
+func shortVarint(w uint64) (value uint64, size int) {
+	ends := ^w & 0x8080808080808080
+	w &= ends ^ (ends - 1)
+	w = w&0x007f007f007f007f | w&0x7f007f007f007f00>>1
+	w = w&0x00003fff00003fff | w&0x3fff00003fff0000>>2
+	return w&0x0fffffff | w>>32<<28, bits.TrailingZeros64(ends)/8 + 1
 }
 
 // readField reads the field at an offset of a message. next is negative if the field is malformed.

@@ -1,12 +1,16 @@
 package formats
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/prototest"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/record"
 )
@@ -44,17 +48,53 @@ func runRecordOf(random *rand.Rand, oneIn, damageIn int) []byte {
 	return []byte("{" + strings.Join(members, ",") + "}")
 }
 
-// TestJSONRuns compares rows, dead letters and event times with those of a decoder that reads one record at a time.
-func TestJSONRuns(t *testing.T) {
-	random := rand.New(rand.NewPCG(7, 8))
+const runProto = `syntax = "proto3"; package test; import "google/protobuf/timestamp.proto";
+	message M { int64 n = 1; string s = 2; google.protobuf.Timestamp at = 3; optional string local = 4; double x = 5; uint64 price = 6; bool ok = 7; repeated int32 doc = 20; }`
+
+// runMessageOf is runRecordOf for runProto. Some records have the prefix of a serializer.
+func runMessageOf(random *rand.Rand, oneIn, damageIn int) (message []byte) {
+	if random.IntN(oneIn) == 0 {
+		message = []byte{0, 0, 0, 0, 1, 0}
+	}
+	number := func(field protowire.Number, v uint64) []byte {
+		return protowire.AppendVarint(protowire.AppendTag(nil, field, protowire.VarintType), v)
+	}
+	text := func(field protowire.Number, v string) []byte {
+		return protowire.AppendString(protowire.AppendTag(nil, field, protowire.BytesType), v)
+	}
+	n := random.Uint64() >> random.IntN(64)
+	for _, field := range [][]byte{
+		number(1, n), text(2, fmt.Sprint("größer ", n)), text(3, string(number(1, 1709251000+n%900))+string(number(2, n%1e9))), text(4, "2024-03-01 00:00:00"),
+		protowire.AppendFixed64([]byte{5<<3 | 1}, n>>2), number(6, n), number(7, n%2), number(20, n%100),
+	} {
+		if random.IntN(damageIn) == 0 {
+			field = [][]byte{text(2, "\xff"), text(3, string(number(1, 1909251000))), text(4, "never"), {0x80}}[random.IntN(4)]
+		}
+		if random.IntN(oneIn) == 0 {
+			field = bytes.Repeat(field, random.IntN(3))
+		}
+		message = append(message, field...)
+	}
+	return message
+}
+
+func TestJSONRuns(t *testing.T)     { testRuns(t, JSON, runRecordOf) }
+func TestProtobufRuns(t *testing.T) { testRuns(t, Protobuf, runMessageOf) }
+
+type recordMaker func(random *rand.Rand, oneIn, damageIn int) []byte
+
+// testRuns compares rows, dead letters and event times with those of a decoder that reads one record at a time.
+func testRuns(t *testing.T, format string, recordOf recordMaker) {
+	random, descriptors := rand.New(rand.NewPCG(7, 8)), prototest.Compile(t, runProto)
 	var declared []string
 	for _, c := range runValues {
 		declared = append(declared, c.column)
 	}
 	names := strings.Fields("n s at local x price ok doc _offset _key _watermark _timestamp _partition _arrival")
 	for series := range 120 {
-		s := stream("json", declared...)
+		s := stream(format, declared...)
 		s.Reading, s.MaxAheadUs = record.NewestReading(), random.Int64N(2)*3600*record.MicrosPerSecond
+		s.DescriptorSet, s.Message, s.Reading.ProtobufDefaults = descriptors, "test.M", true
 		s.WatermarkColumn, s.Key = []string{"at", "at", ""}[random.IntN(3)], []string{"n", "s", ""}[random.IntN(3)]
 		columns := make([]string, random.IntN(12))
 		for i := range columns {
@@ -71,7 +111,7 @@ func TestJSONRuns(t *testing.T) {
 		}
 		for range 3 {
 			m := Meta{BaseOffset: 1000, Tick: 1709251800 * record.MicrosPerSecond, TimeMicros: 5, Kafka: random.IntN(2) == 0}
-			raw := runBatch(t, random, m.Kafka)
+			raw := runBatch(t, random, recordOf, m.Kafka)
 			var got [2]strings.Builder
 			for i, d := range decoders {
 				from := rows[i].N
@@ -98,12 +138,12 @@ func TestJSONRuns(t *testing.T) {
 	}
 }
 
-func runBatch(t *testing.T, random *rand.Rand, kafka bool) []byte {
+func runBatch(t *testing.T, random *rand.Rand, recordOf recordMaker, kafka bool) []byte {
 	var native BatchBuilder
 	var records []recordbatch.Record
 	oneIn, damageIn := 1<<(3+random.IntN(8)), 1<<(7+random.IntN(8))
 	for i := range 40 + random.IntN(200) {
-		r := recordbatch.Record{Timestamp: random.Int64N(1000), Value: runRecordOf(random, oneIn, damageIn)}
+		r := recordbatch.Record{Timestamp: random.Int64N(1000), Value: recordOf(random, oneIn, damageIn)}
 		if i%3 > 0 {
 			r.Key = fmt.Append(nil, i)
 		}
