@@ -99,11 +99,11 @@ test-systems: test-binaries # the tests against real servers, which it installs 
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-systems-core
-test-systems-core: SYSTEM_PACKAGES = ./test/features/sdk ./test/features/grpcapi ./connect/s3 ./connect/mysql ./connect/postgres ./test/features/privileges ./test/features/core ./connect/redis ./test/features/erasure ./connect/nats ./connect/mqtt ./cluster/backup
+test-systems-core: SYSTEM_PACKAGES = ./test/features/sdk ./test/features/grpcapi ./record/protobuf ./connect/s3 ./connect/mysql ./connect/postgres ./test/features/privileges ./test/features/core ./connect/redis ./test/features/erasure ./connect/nats ./connect/mqtt ./cluster/backup
 test-systems-core: test-systems # the part that CI runs
 
 .PHONY: test-upgrade
-test-upgrade: test-binaries # builds the previous release from git, upgrades a cluster of it under load, and runs its black-box tests against this binary
+test-upgrade: test-binaries # builds the previous release from git and upgrades a cluster of it under load; make test-all also runs its black-box tests against this binary
 	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/faults/upgrade
 
 # It is a module of its own, because Prometheus's test package links its whole database and the SDKs of three clouds.

@@ -30,6 +30,7 @@ const slowTests = "^Test(AlterWhileRecordsCome|CutOff|DamagedFolder|Demo|DiskFul
 // TestPreviousSuite runs the previous release's black-box tests, with that release's client, against the current binary. Each difference must be
 // listed with its justification in the release's differences.txt. Messages may be reworded, so their text is not compared.
 func TestPreviousSuite(t *testing.T) {
+	testsize.Slow(t)
 	features, original := filepath.Join(checkout(t), "test", "features"), filepath.Join(checkout(t), "test", "features")
 	suite, scenarios := filepath.Join(features, "core"), filepath.Join(features, "scenarios")
 	adaptSuite(t, suite)

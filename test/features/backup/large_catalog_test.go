@@ -4,10 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
 func TestCatalogAboveTheMessageLimit(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	n, archive := process.Start(t, "--partitions", "1"), t.TempDir()
 	for i := range 18 {

@@ -12,11 +12,13 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestTruthfulPages checks that pages show what has really happened. Its parts share one node, and the last ones turn authentication on.
 func TestTruthfulPages(t *testing.T) {
+	testsize.Slow(t)
 	t.Parallel()
 	browser := browse(t)
 	p := &pagesTest{node: process.Start(t, "--partitions", "2"), axe: axeSource(t)}

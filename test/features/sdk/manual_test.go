@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/version"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // examples returns the code blocks in a section of the libraries' manual.
@@ -29,6 +30,7 @@ func (w workspace) examples(t *testing.T, heading string) (blocks []string) {
 
 // The manual's commands install working libraries of this version. Here they find their build tools without a registry.
 func TestSystemInstalling(t *testing.T) {
+	systems.RequireAll(t)
 	w := newWorkspace(t, "typescript")
 	commands := w.examples(t, "Installing")
 	fromGit, build, fromPackages := commands[0], commands[1], commands[2]
