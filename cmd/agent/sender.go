@@ -160,7 +160,7 @@ func (s *sender) deliver(ctx context.Context, c *client.Client, e *entry, lines 
 			lines[b.Partition] = line{b.ProducerId, b.Sequence + 1}
 		case client.Reason(err) == "UNKNOWN_PRODUCER" || client.Reason(err) == "OUT_OF_SEQUENCE" || client.Reason(err) == "SEQUENCE_REUSED":
 			// The partition has forgotten the producer, the stream is another one of the name, or a copy of this agent has the same producer.
-			// Only this partition's line begins anew; what the others have stays.
+			// Only this partition restarts its sequence; the other partitions keep theirs.
 			return false, s.beginAnew(e.number, b, err)
 		case refused(err):
 			s.log.Error("records are dropped because the cluster rejected them", "records", b.Count, "error", err)

@@ -320,10 +320,10 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 	}
 	it := NewIter(raw)
 	run := d.beginRun(len(raw), &m, out, dead)
-	defer run.end()
 	for offset := m.BaseOffset; it.Next(); offset++ {
 		if d.pins != nil {
 			if err := d.pins.prepare(it.value, m.Tick, d.AvroSource); err != nil {
+				run.end()
 				return err
 			}
 		}
@@ -333,6 +333,7 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 			d.add(&it, offset+it.erased, &m, out, dead)
 		}
 	}
+	run.end()
 	return it.err
 }
 

@@ -171,7 +171,7 @@ func (l *layout) scanCommon(b []byte, at int, slots []slot) int {
 			}
 		}
 		if wire == protowire.BytesType {
-			bits, next = span(next, next+int(bits)), next+int(bits) // bits has at most 56
+			bits, next = span(next, next+int(bits)), next+int(bits) // a short varint cannot overflow this
 		}
 		if next > len(b) {
 			break
