@@ -21,7 +21,8 @@ var (
 )
 
 // alter stops a node, and changes its view state with valid checksums. It replaces the value "right" with "wrong", and deletes the entries
-// that contain "lost". It then starts the node with further arguments.
+// that contain "lost_row". It then starts the node with further arguments. The built-in alert stores the texts of problems, so those must contain
+// neither word.
 func alter(t *testing.T, n *process.Node, args ...string) {
 	t.Helper()
 	n.Stop()
@@ -42,7 +43,7 @@ func alter(t *testing.T, n *process.Node, args ...string) {
 		switch _, _, space, _, _ := storage.ParseStateKey(it.Key()); {
 		case space != storage.SpaceState && space != storage.SpaceRows:
 			continue
-		case bytes.Contains(it.Key(), []byte("lost")) || bytes.Contains(it.Value(), []byte("lost")):
+		case bytes.Contains(it.Key(), []byte("lost_row")) || bytes.Contains(it.Value(), []byte("lost_row")):
 			b.Delete(it.Key())
 		case bytes.Contains(it.Value(), []byte("right")):
 			b.Set(it.Key(), bytes.ReplaceAll(it.Value(), []byte("right"), []byte("wrong")))
@@ -108,9 +109,9 @@ func awaitVerified(t *testing.T, n *process.Node) {
 
 const (
 	createTags = `CREATE STREAM s (k TEXT, tag TEXT); CREATE MATERIALIZED VIEW v AS SELECT k, max(tag) AS tag, count(*) AS n FROM s GROUP BY k;
-		INSERT INTO s VALUES ('secret', 'right'), ('lost', 'x'), ('other', 'y')`
+		INSERT INTO s VALUES ('secret', 'right'), ('lost_row', 'x'), ('other', 'y')`
 	allTags   = "SELECT * FROM v ORDER BY k"
-	rightTags = "[[lost x 1] [other y 1] [secret right 1]]"
+	rightTags = "[[lost_row x 1] [other y 1] [secret right 1]]"
 )
 
 func TestProblemOfAlteredRowsLastsUntilTheRepairIsVerified(t *testing.T) {
@@ -134,7 +135,7 @@ func TestProblemOfAlteredRowsLastsUntilTheRepairIsVerified(t *testing.T) {
 		t.Errorf("a key was stored: %s", stored)
 	}
 	n.SQL("VERIFY VIEW v WHERE k = 'other'")
-	follow(t, n, advice, "RECOMPUTE WHERE k = 'lost' OR k = 'secret'")
+	follow(t, n, advice, "RECOMPUTE WHERE k = 'lost_row' OR k = 'secret'")
 	n.Expect(allTags, rightTags)
 	if got := n.Metric("millrace_views_differing"); got != 1 {
 		t.Errorf("%v views differ before the repair is verified", got)
@@ -149,7 +150,7 @@ func TestSamplesFindMissingRows(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t, append([]string{"--partitions", "2"}, verifyNever...)...)
 	n.SQL("CREATE STREAM s (id BIGINT, name TEXT, tag TEXT, at TIMESTAMPTZ)")
-	n.SQL(`INSERT INTO s SELECT g, g::text, CASE g WHEN 101000 THEN 'lost' ELSE 'x' END, TIMESTAMPTZ '2026-01-01' + g * INTERVAL '1 minute' FROM generate_series(1, 101000) g`)
+	n.SQL(`INSERT INTO s SELECT g, g::text, CASE g WHEN 101000 THEN 'lost_row' ELSE 'x' END, TIMESTAMPTZ '2026-01-01' + g * INTERVAL '1 minute' FROM generate_series(1, 101000) g`)
 	keys := map[string]string{"by_id": "id", "by_name": "name", "by_time": "date_trunc('minute', at)"}
 	for view, key := range keys {
 		n.SQL("CREATE MATERIALIZED VIEW %s AS SELECT %s AS k, max(tag) AS tag FROM s GROUP BY 1", view, key)
@@ -158,7 +159,7 @@ func TestSamplesFindMissingRows(t *testing.T) {
 	alter(t, n, verifyOften...)
 	for view := range keys {
 		follow(t, n, awaitProblem(t, n, "view_differs", view), "RECOMPUTE WHERE k = ")
-		n.Expect("SELECT count(*) FROM "+view+" WHERE tag = 'lost'", "[[1]]")
+		n.Expect("SELECT count(*) FROM "+view+" WHERE tag = 'lost_row'", "[[1]]")
 	}
 	awaitVerified(t, n)
 }
@@ -242,7 +243,7 @@ func TestAlteredReplicasAreFoundAndRepaired(t *testing.T) {
 	alter(t, follower)
 	await(t, primary, "VERIFY VIEW v", "has different rows than the primary")
 	found := primary.Show("VERIFY VIEW v")[0]
-	if found["different"] != "0" || found["replicas_different"] != "1" || !strings.HasSuffix(found["replica_details"], ": (lost), (secret)") {
+	if found["different"] != "0" || found["replicas_different"] != "1" || !strings.HasSuffix(found["replica_details"], ": (lost_row), (secret)") {
 		t.Fatalf("VERIFY VIEW reports %v", found)
 	}
 	awaitProblem(t, follower, "view_replica_differs", "v")
