@@ -164,7 +164,7 @@ func (sub *Subscription) run(ctx context.Context, to fanout.Subscriber) error {
 	}
 	_, shown := sub.whole.Columns.Shown()
 	return sub.whileAllowed(ctx, func(ctx context.Context) error {
-		return sub.srv.cfg.Follower.Subscribe(ctx, sub.whole, start.After, start.AsOf, start.MinTick, shownColumns{to, shown})
+		return sub.srv.cfg.Follower.Subscribe(ctx, sub.whole, start.After, start.AsOf, start.MinTick, shownColumns{to, shown, sub.allowed})
 	})
 }
 
@@ -329,14 +329,19 @@ func changeFields(columns record.Schema) record.Schema {
 	return slices.Concat(record.Schema{result.BigInt("_tick"), result.BigInt("_weight")}, columns)
 }
 
-// shownColumns omits a view's internal columns from its changes.
+// shownColumns omits a view's internal columns from its changes. It authorizes each change, because whileAllowed runs concurrently, and may
+// cancel the subscription only after rows that were written behind a REVOKE have arrived.
 type shownColumns struct {
 	fanout.Subscriber
-	shown []int
+	shown   []int
+	allowed func() error
 }
 
 func (s shownColumns) Change(tick ids.Tick, d *record.Delta, last bool) error {
 	if d != nil {
+		if err := s.allowed(); err != nil {
+			return err
+		}
 		d = d.Only(s.shown)
 	}
 	return s.Subscriber.Change(tick, d, last)

@@ -144,7 +144,7 @@ func (fo *Follower) follow(ctx context.Context, view *sql.Object, name string, a
 		}
 		view = old
 	}
-	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, selects: selects, omits: omits, name: name, done: after, every: every, told: told}
+	out := &wholeTicks{to: &coveredChanges{to, ctx, fo.cfg.Catalog}, columns: columns, widens: widens || narrows, selects: selects, omits: omits, name: name, done: after, every: every, told: told}
 	for {
 		err := fo.subscribeOnce(ctx, view, gap, out)
 		if ctx.Err() != nil {

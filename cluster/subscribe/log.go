@@ -255,7 +255,8 @@ func (fo *Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids
 	ctx, release := fo.whileFresh(ctx)
 	defer release()
 	_, positions := to.(positioned)
-	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, positions: positions, done: after, every: fo.progressInterval(to)}
+	covered := &coveredChanges{&scaledChanges{to, stream.Columns}, ctx, fo.cfg.Catalog}
+	out := &wholeTicks{to: covered, positions: positions, done: after, every: fo.progressInterval(to)}
 	for {
 		err := fo.subscribeOnce(ctx, stream, 0, out)
 		switch {

@@ -1,8 +1,10 @@
 package subscribe
 
 import (
+	"context"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -53,6 +55,21 @@ func (s *scaledChanges) Change(tick ids.Tick, rows *record.Delta, last bool) err
 		rows = reading.Scaled(s.schema, widened(s.schema, rows))
 	}
 	return s.subscriber.Change(tick, rows, last)
+}
+
+// coveredChanges holds a change back until this node's catalog is as new as its tick. Rows come straight from the primaries, and could otherwise
+// overtake a REVOKE that was committed before they were written.
+type coveredChanges struct {
+	subscriber
+	ctx     context.Context
+	catalog *catalogcache.Applied
+}
+
+func (c *coveredChanges) Change(tick ids.Tick, rows *record.Delta, last bool) error {
+	if _, err := c.catalog.Covering(c.ctx, tick); err != nil {
+		return err
+	}
+	return c.subscriber.Change(tick, rows, last)
 }
 
 // narrowedChanges omits the columns that were added since a subscription began, and the changes that affect only those.

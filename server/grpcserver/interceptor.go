@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/auth"
 )
 
 // intercept wraps every call. It authenticates the client before any message is read, converts errors to statuses, records metrics, and
@@ -45,10 +46,13 @@ func (s *Server) intercept(srv any, stream grpc.ServerStream, info *grpc.StreamS
 		stream = limitedStream{stream, s.MaxMessageBytes}
 	}
 	stream = admittedStream{stream, ctx}
-	if longRunningCalls[info.FullMethod] {
-		return s.Auth.WhileAllowed(ctx, func() error { return handler(srv, stream) })
+	if !longRunningCalls[info.FullMethod] {
+		return handler(srv, stream)
 	}
-	return handler(srv, stream)
+	if info.FullMethod != millracev1.Ingest_AppendStream_FullMethodName { // its responses only acknowledge what is stored
+		stream = reauthorizedStream{stream, s.Auth}
+	}
+	return s.Auth.WhileAllowed(ctx, func() error { return handler(srv, stream) })
 }
 
 // checkReady rejects the calls that need a catalog until the node has one. The calls by which it gets one are allowed.
@@ -73,6 +77,20 @@ func (s limitedStream) SendMsg(m any) error {
 			return fault.New(fault.TooLarge, "a row or record of %d bytes exceeds the limit of %d for a message (--max-message); "+
 				"select less of it, or use the PostgreSQL protocol", size, s.limit).WithReason("ANSWER_TOO_LARGE")
 		}
+	}
+	return s.ServerStream.SendMsg(m)
+}
+
+// reauthorizedStream sends nothing once the client has lost a privilege that the call has used.
+type reauthorizedStream struct {
+	grpc.ServerStream
+	gate *auth.Gate
+}
+
+// SendMsg implements grpc.ServerStream.
+func (s reauthorizedStream) SendMsg(m any) error {
+	if err := s.gate.StillAllowed(s.Context()); err != nil {
+		return err
 	}
 	return s.ServerStream.SendMsg(m)
 }

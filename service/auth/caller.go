@@ -96,8 +96,16 @@ func (c *caller) recheck(ctx context.Context) error {
 	return nil
 }
 
+// StillAllowed returns an error if the client of ctx may no longer log in, or has lost a privilege that its call has used.
+func (g *Gate) StillAllowed(ctx context.Context) error {
+	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
+		return c.recheck(ctx)
+	}
+	return nil
+}
+
 // WhileAllowed runs a long call, and returns early with an error once the client of ctx is no longer authorized. The caller must then cancel
-// the context of run.
+// the context of run. The check is concurrent with run, which must therefore call StillAllowed before it sends rows.
 func (g *Gate) WhileAllowed(ctx context.Context, run func() error) error {
 	c, ok := ctx.Value(callerKey{}).(*caller)
 	if !ok {
