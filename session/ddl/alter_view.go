@@ -48,12 +48,26 @@ func (ex *Executor) alterView(ctx context.Context, tag string, kind syntax.Objec
 // RebuildView replaces a materialized view with a new plan of its stored text.
 func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out result.Output) (string, error) {
 	return ex.alterView(ctx, "ALTER MATERIALIZED VIEW", syntax.ObjectView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) error {
-		create, s, err := ex.planRebuild(ctx, c, view, rebuildQuery)
-		if err != nil {
+		if err := checkNotBeingReplaced(c, view); err != nil {
 			return err
 		}
-		// The results of a failed view are gone already, and this statement is the way to recover.
-		res, err := ex.proposeReplacement(ctx, createViewCommand(create), s.allowing(st.AllowLoss || ex.hasFailed(ctx, c.Views[ids.StreamID(view.ID)])))
+		var res *internalv1.CommandResult
+		var s *succession
+		// The plans of the dependents contain the next free IDs, so any concurrent CREATE invalidates them.
+		err := ex.retryWhileReplaced(ctx, "", func(ctx context.Context) (err error) {
+			c := ex.catalog.Snapshot()
+			if err := resolve.Exists(c, syntax.ObjectView, st.Name); err != nil {
+				return err
+			}
+			view = c.ByName[st.Name]
+			var create *internalv1.CreateView
+			if create, s, err = ex.planRebuild(ctx, c, view, rebuildQuery); err != nil {
+				return err
+			}
+			// The results of a failed view are gone already, and this statement is the way to recover.
+			res, err = ex.proposeReplacement(ctx, createViewCommand(create), s.allowing(st.AllowLoss || ex.hasFailed(ctx, c.Views[ids.StreamID(view.ID)])))
+			return err
+		})
 		if err != nil {
 			return err
 		}
