@@ -107,3 +107,11 @@ func restartView(w *workingState, cmd header, c *internalv1.RestartView) error {
 	restartWithGroup(w, def)
 	return nil
 }
+
+// ViewByID returns the definition of a materialized view, or of a table's rows, or nil.
+func ViewByID(st *internalv1.ClusterState, id uint64) *internalv1.ViewDef {
+	if at := viewIndex(st, id); at >= 0 {
+		return st.Views[at]
+	}
+	return nil
+}

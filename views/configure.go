@@ -2,16 +2,16 @@ package views
 
 import (
 	"errors"
-	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
-	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
 )
 
@@ -28,11 +28,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	if rt.reg.state != nil && st.Index != 0 && st.Index == rt.reg.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long
 	}
-	if d, ok := rt.diffTo(st); ok {
-		rt.configureDiff(st, d)
-	} else {
-		rt.configureAll(st)
-	}
+	rt.configure(st)
 	rt.recovery.wake.notify() // other replicas may be there
 	rt.closed.KeepStreams(func(s ids.StreamID) bool {
 		return rt.reg.streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
@@ -41,45 +37,46 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	rt.events.closed.notify()
 }
 
-// configureAll applies any state, and visits all sources and targets for that.
-func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
-	first := rt.reg.state == nil
-	moved := movedPrimaries(rt.reg.state, st)
-	rt.reg.state, rt.reaped = st, false
-	rt.inputs.Configure(st)
-	rt.closed.Resize(int(st.PartitionCount))
-	rt.exchange.Configure(st)
-	rt.ship.Prepare(st)
+// configure applies a state. Unless partitions have changed, it looks at each view's definition once, and visits the sources and targets only of the
+// views that have changed and of their readers. Called with registry.mu held.
+func (rt *Runtime) configure(st *internalv1.ClusterState) {
+	was := rt.reg.state
+	first, placed := was == nil, was == nil || !slices.Equal(was.Partitions, st.Partitions)
+	rt.reg.state = st
 	here := rt.reg.primaryEpochs(st)
+	if first || !slices.Equal(was.Streams, st.Streams) {
+		rt.inputs.Configure(st)
+		rt.reg.streams = graph.StreamsByID(st)
+	}
+	if placed {
+		rt.closed.Resize(int(st.PartitionCount))
+		rt.exchange.Configure(st)
+		rt.ship.PrepareMoves(st)
+	}
+	outdated := rt.outdatedViews(st)
+	// Shipping ends first, because it reads and writes the state that dropViews deletes.
+	rt.ship.PrepareDrop(discardedViews(outdated))
 	rt.recovery.dropHeld(st, here)
-	rt.reg.streams = graph.StreamsByID(st)
-	rt.addViews(st, rt.dropViews(st, rt.reg.streams))
+	rt.addViews(st, rt.dropViews(outdated), first || was.Access != st.Access || !slices.Equal(was.ResourceGroups, st.ResourceGroups))
 	rt.releaseSuspects()
 	rt.inheritance.configure(st, here)
 	rt.noteWidenings(st)
 	if first {
 		rt.dropOrphans()
 	}
-	rt.reg.dropSources(here)
-	if len(moved) > 0 {
-		for _, s := range rt.reg.sources {
-			s.ForgetDurable(moved)
+	if placed {
+		rt.reg.dropSources(here)
+		if moved := movedPrimaries(was, st); len(moved) > 0 {
+			for _, s := range rt.reg.sources {
+				s.ForgetDurable(moved)
+			}
 		}
+		rt.dropTargets(st, here)
 	}
-	rt.configureTargets(st, here, first)
-	rt.connect(st, here)
+	rt.connect(here, placed, first)
 	if first {
 		rt.repair.wake.notify()
 	}
-}
-
-// connect connects what has changed with what hasn't.
-func (rt *Runtime) connect(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
-	rt.configureShipping(st)
-	rt.configureSources(here)
-	rt.publish(st, rt.reg.newInventory(st, here))
-	rt.indexer.notify() // of targets that came
-	rt.configureFeeds(st, rt.reg.groups)
 }
 
 // redo takes down targets that have to be computed again from their inputs, and groups that have to begin again at what
@@ -121,21 +118,20 @@ func (rt *Runtime) redo() {
 		}
 	}
 	if again {
-		rt.reloadTargets()
+		rt.connect(rt.reg.primaryEpochs(rt.reg.state), true, false)
+		rt.events.closed.notify()
 	}
 }
 
 // reloadTargets starts the missing targets, and connects them. Called with registry.mu held.
 func (rt *Runtime) reloadTargets() {
-	here := rt.reg.primaryEpochs(rt.reg.state)
-	rt.configureTargets(rt.reg.state, here, false)
-	rt.connect(rt.reg.state, here)
+	rt.connect(rt.reg.primaryEpochs(rt.reg.state), false, false)
 	rt.events.closed.notify()
 }
 
 // reloadViews applies the current state again, which loads the views that are marked for a reload. Called with registry.mu held.
 func (rt *Runtime) reloadViews() {
-	rt.configureAll(rt.reg.state)
+	rt.configure(rt.reg.state)
 	rt.events.closed.notify()
 }
 
@@ -163,31 +159,74 @@ func movedPrimaries(before, now *internalv1.ClusterState) []ids.PartitionID {
 	return out
 }
 
-// dropViews ends the views that were dropped or restarted, and deletes their state. It also ends the views above them, and those that have
-// been paused, resumed or damaged, or whose inputs have changed. These keep their state and are returned, and addViews compiles them again.
-func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) (kept map[ids.StreamID]*view) {
-	keep := map[ids.StreamID]*internalv1.ViewDef{}
-	for _, v := range st.Views {
-		keep[ids.StreamID(v.Id)] = v
+// outdatedView is a view that cannot continue to run as it was compiled.
+type outdatedView struct {
+	*view
+	def *internalv1.ViewDef // nil if it was dropped
+}
+
+// outdatedViews returns the views that were dropped, restarted, paused, resumed or damaged, or whose inputs have changed, and the views above them.
+// Each follows those that it reads.
+func (rt *Runtime) outdatedViews(st *internalv1.ClusterState) (out []outdatedView) {
+	var readers []outdatedView // the other views that read views
+	remaining := 0
+	for _, def := range st.Views {
+		v := rt.reg.views[ids.StreamID(def.Id)]
+		if v == nil {
+			continue
+		}
+		if remaining++; !v.CompiledFrom(def) || v.reload || v.Def.Run != def.Run || v.InputsChanged(st, def, rt.reg.streams) || rt.lostPatch(v, st) {
+			out = append(out, outdatedView{v, def})
+		} else if len(v.Uses) > 0 {
+			readers = append(readers, outdatedView{v, def})
+		}
 	}
-	ordered := slices.SortedFunc(maps.Values(rt.reg.views), compareViews)
-	gone, kept := map[ids.StreamID]bool{}, map[ids.StreamID]*view{}
-	for _, v := range ordered {
-		def := keep[v.ID]
-		same := def != nil && v.CompiledFrom(def)
-		if same && !v.reload && v.Def.Run == def.Run && !v.InputsChanged(st, def, streams) && !rt.lostPatch(v, keep) &&
-			!slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
-			continue
+	if remaining < len(rt.reg.views) {
+		for id, v := range rt.reg.views {
+			if catalog.ViewByID(st, uint64(id)) == nil {
+				out = append(out, outdatedView{v, nil})
+			}
 		}
+	}
+	if len(out) == 0 {
+		return nil
+	}
+	gone := map[ids.StreamID]bool{}
+	for _, v := range out {
 		gone[v.ID] = true
-		rt.takeDown(v, same)
-		delete(rt.reg.views, v.ID)
-		if same {
-			kept[v.ID] = v
-			continue
+	}
+	inputsFirst := func(a, b outdatedView) int { return compareViews(a.view, b.view) }
+	slices.SortFunc(readers, inputsFirst)
+	for _, v := range readers {
+		if slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
+			gone[v.ID], out = true, append(out, v)
 		}
-		lo, hi := storage.StateViewRange(v.ID)
-		rt.deleteRange(lo, hi)
+	}
+	slices.SortFunc(out, inputsFirst)
+	return out
+}
+
+// discardedViews returns the views that were dropped, or have another created_tick.
+func discardedViews(outdated []outdatedView) (out []ids.StreamID) {
+	for _, v := range outdated {
+		if ids.Tick(v.def.GetCreatedTick()) != v.Created || v.def == nil {
+			out = append(out, v.ID)
+		}
+	}
+	return out
+}
+
+// dropViews ends outdated views, and deletes the state of those that were dropped or restarted. It returns the others, which addViews compiles again.
+func (rt *Runtime) dropViews(outdated []outdatedView) (kept map[ids.StreamID]*view) {
+	kept = map[ids.StreamID]*view{}
+	for _, v := range outdated {
+		same := v.def != nil && v.CompiledFrom(v.def)
+		rt.takeDown(v.view, same)
+		if delete(rt.reg.views, v.ID); same {
+			kept[v.ID] = v.view
+		} else {
+			rt.deleteRange(storage.StateViewRange(v.ID))
+		}
 	}
 	return kept
 }
@@ -235,23 +274,24 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 	}
 }
 
-// addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state.
-func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID]*view) {
-	owners := relationOwners(st)
+// addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state. reassign says that
+// owners or resource groups may have changed.
+func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID]*view, reassign bool) {
+	owners := sync.OnceValue(func() map[string]uint64 { return relationOwners(st) })
 	for _, def := range graph.InputsFirst(st) {
-		if v := rt.reg.views[ids.StreamID(def.Id)]; v != nil {
-			v.assign(st, def, owners)
-			continue
+		if v := rt.reg.views[ids.StreamID(def.Id)]; v == nil {
+			rt.addView(st, def, owners(), before[ids.StreamID(def.Id)])
+		} else if v.assigned != def || reassign {
+			v.assign(def, owners())
 		}
-		rt.addView(st, def, owners, before[ids.StreamID(def.Id)])
 	}
 	rt.configureIndexes(st)
 }
 
 // addView compiles a view. old is its earlier compilation, or nil.
-func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) *view {
+func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) {
 	v, err := rt.compileView(def, rt.reg.streams, rt.reg.views, st)
-	v.assign(st, def, owners)
+	v.assign(def, owners)
 	if err == nil && rt.quarantine != nil && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
 		err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
 	}
@@ -273,7 +313,6 @@ func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef,
 			rt.wantRestart(v) // what it reads has begun anew
 		}
 	}
-	return v
 }
 
 // dropOrphans deletes the state of views that were dropped, and of partitions that left, while this node was down.
@@ -305,54 +344,8 @@ func (rt *Runtime) dropOrphans() {
 	}
 }
 
-// configureSources ends the sources that read something else by now, and makes the ones that are missing.
-func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
-	there := map[*graph.View]int{} // as in configureTargets
-	for k, s := range rt.reg.sources {
-		if s.Upstream() != rt.reg.upstream(s.Plan(), s.Partition()) {
-			s.Stop("its input is being recomputed")
-			delete(rt.reg.sources, k)
-			continue
-		}
-		there[s.Plan().View]++
-	}
-	ordered := slices.Sorted(maps.Keys(here))
-	for _, v := range rt.reg.views {
-		wanted := 0
-		for _, plan := range v.Sources {
-			wanted += len(below(ordered, plan.Span))
-		}
-		if !v.runs() || len(v.Uses) == 0 && there[v.View] == wanted {
-			continue
-		}
-		rt.startSources(v, here, ordered)
-	}
-	rt.reg.connectOutputs()
-}
-
-// startSources creates the missing sources of a view. ordered has the sorted keys of here.
-func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ordered []ids.PartitionID) {
-	for _, plan := range v.Sources {
-		if up := rt.reg.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
-			var err error = fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name)
-			if up != nil && up.metDamage() {
-				err = up.failed.Load().err
-			}
-			rt.failView(v, err)
-			break
-		}
-		for _, p := range below(ordered, plan.Span) {
-			k := sourceKey{v.ID, plan.Index, p}
-			if up := rt.reg.upstream(plan, p); rt.reg.sources[k] == nil && (plan.Log != nil || up != nil) {
-				rt.reg.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
-			}
-		}
-	}
-}
-
-// configureTargets makes targets for partitions whose primary came here and ends those of partitions that left. first:
-// what is stored has been read from the disk, since the store was just opened.
-func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch, first bool) {
+// dropTargets ends the targets of the partitions whose primary has left this node, and deletes the state of those whose replica has.
+func (rt *Runtime) dropTargets(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
 	var leaving []*target
 	for k, t := range rt.reg.targets {
 		if _, ok := here[k.p]; !ok {
@@ -373,63 +366,6 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 		if id := ids.PartitionID(p.Id); !rt.reg.replicaHere(id) {
 			rt.dropReplica(id)
 		}
-	}
-	ordered := slices.Sorted(maps.Keys(here))
-	there := map[*view]int{} // targets: of hundreds of views all have theirs but the one that was just made
-	for _, t := range rt.reg.targets {
-		there[t.view]++
-	}
-	for _, v := range rt.reg.views {
-		if v.runs() && there[v] != len(v.Targets)*len(below(ordered, v.Partitions)) {
-			rt.startTargets(st, v, ordered, first)
-		}
-	}
-}
-
-// startTargets loads the missing targets of a view in the sorted partitions whose primary is here.
-func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []ids.PartitionID, first bool) {
-	for _, plan := range v.Targets {
-		var fresh []*target
-		for _, p := range below(ordered, v.Partitions) {
-			k := targetKey{v.ID, plan.Index, p}
-			if rt.reg.targets[k] != nil || !rt.recovery.mayLoad(k) {
-				continue
-			}
-			t, err := missingTarget{rt, v, plan, p}.load()
-			if err != nil {
-				rt.failView(v, err)
-				break
-			}
-			if t == nil || !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
-				continue
-			}
-			if t.needsPatch() {
-				rt.inheritance.wake.notify()
-			}
-			t.usage.diskBytes.Store(t.data.StoredBytes())
-			rt.reg.targets[k] = t
-			fresh = append(fresh, t)
-		}
-		if v.failed.Load() == nil {
-			rt.addGroups(plan, fresh, first)
-		}
-	}
-}
-
-func (t *target) key() targetKey { return targetKey{t.view.ID, t.plan.Index, t.p} }
-
-// addGroups lets targets that came at the same time read together.
-func (rt *Runtime) addGroups(plan *graph.Target, fresh []*target, durable bool) {
-	if len(fresh) == 0 {
-		return
-	}
-	if !plan.HasLocalInput {
-		durable = durable && !slices.ContainsFunc(fresh, func(t *target) bool { return rt.reg.followed(t.p) })
-		rt.reg.groups = append(rt.reg.groups, newGroup(rt, plan, plan.Inflows(0), fresh, durable))
-		return
-	}
-	for _, t := range fresh {
-		rt.reg.groups = append(rt.reg.groups, newGroup(rt, plan, plan.Inflows(t.p), []*target{t}, durable && !rt.reg.followed(t.p)))
 	}
 }
 
@@ -478,81 +414,4 @@ func (rt *Runtime) dropReplica(p ids.PartitionID) {
 		lo, hi := storage.StatePartitionRange(id, p)
 		rt.deleteRange(lo, hi)
 	}
-}
-
-// configureFeeds opens a feed for every source of some groups, from where the source is now.
-func (rt *Runtime) configureFeeds(st *internalv1.ClusterState, groups []*group) {
-	for _, g := range groups {
-		if !g.view.runs() { // one that is about to begin anew gets no new sources either
-			continue
-		}
-		narrowed := g.narrowed
-		g.narrowed = false
-		for src, in := range g.sources {
-			c := st.Partitions[in.Partition]
-			old := g.feedOf(src)
-			if old != nil && !narrowed && old.From.At(ids.NodeID(c.Primary), ids.Epoch(c.Epoch)) {
-				continue
-			}
-			if old != nil {
-				old.Close()
-				g.lost(old)
-			}
-			if c.Primary != "" {
-				rt.openFeed(g, src, ids.NodeID(c.Primary), ids.Epoch(c.Epoch))
-			}
-		}
-	}
-	rt.exchange.Connect(rt.otherPrimaries(st))
-}
-
-// otherPrimaries returns the other nodes with primaries, unless the feeds reach them anyway. Both ends of a feed of a
-// stage's output need the closed ticks of all partitions; see graph.Silence.
-func (rt *Runtime) otherPrimaries(st *internalv1.ClusterState) (nodes []ids.NodeID) {
-	inv, narrow := rt.all.Load(), false
-	if inv.alone || len(inv.derived)+len(inv.outputs) == 0 {
-		return nil
-	}
-	for _, v := range rt.reg.views {
-		narrow = narrow || !v.FillsCluster(len(st.Partitions))
-	}
-	if !narrow {
-		return nodes
-	}
-	for _, p := range st.Partitions {
-		if node := ids.NodeID(p.Primary); node != "" && node != rt.cfg.NodeID {
-			nodes = append(nodes, node)
-		}
-	}
-	return nodes
-}
-
-func (rt *Runtime) openFeed(g *group, src int, node ids.NodeID, epoch ids.Epoch) {
-	if node != rt.cfg.NodeID {
-		g.start(src, rt.exchange.Remote(node, epoch))
-		return
-	}
-	flow := g.sources[src]
-	in := g.plan.Inputs[flow.Input].Source
-	s := rt.reg.sources[sourceKey{g.view.ID, in.Index, flow.Partition}]
-	if s == nil {
-		if in.Log != nil { // else what it reads has failed
-			rt.failView(g.view, fault.New(fault.Internal, "views: partition %d has no source", flow.Partition))
-		}
-		return
-	}
-	g.start(src, rt.exchange.Local(s))
-}
-
-// closeFeeds ends feeds at their sources.
-func closeFeeds(feeds []*exchange.Feed) {
-	for _, f := range feeds {
-		f.Close()
-	}
-}
-
-// below returns the partitions of a sorted list that are below a width.
-func below(sorted []ids.PartitionID, width int) []ids.PartitionID {
-	n, _ := slices.BinarySearch(sorted, ids.PartitionID(width))
-	return sorted[:n]
 }

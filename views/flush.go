@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/store"
 )
@@ -157,6 +158,7 @@ func (t *target) house(now time.Time, refresh bool) error {
 	due = due || t.view.switching.Load() && t.timer.clean() && !t.backfilling() // the wider input lacks older changes
 	due = due || t.view.patching.Load() && !t.backfilling()
 	if !due && !blocked && !(t.timer.clean() && t.hasExpired(now)) {
+		t.timer.idle.Store(t.isIdle(now))
 		return nil
 	}
 	if err := t.endPieces(); err != nil {
@@ -171,4 +173,11 @@ func (t *target) house(now time.Time, refresh bool) error {
 		t.rt.sched.Wake(t)
 	}
 	return err
+}
+
+// isIdle reports whether the passing of time alone can give house nothing to do. Called with mu held.
+func (t *target) isIdle(now time.Time) bool {
+	stored := t.timer.clean() && t.partial == 0 && !t.positions.last.repeated && !t.positions.last.outdated
+	expires := t.view.Plan.Retention != 0 || t.plan.Timed()
+	return stored && !expires && !t.backfilling() && !t.usage.warm && now.Sub(t.ops.worked) >= memory.ScratchIdle
 }

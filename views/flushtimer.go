@@ -29,19 +29,21 @@ func (p *flushPacer) adjust(since time.Duration) {
 	p.delay.Store(int64(wait))
 }
 
-// flushTimer decides when one target's changes are old enough for a flush. target.mu guards it, except for soon.
+// flushTimer decides when one target's changes are old enough for a flush. target.mu guards it, except for soon and idle.
 type flushTimer struct {
 	pacer     *flushPacer
 	dirtyFrom time.Time     // of the oldest change that is not stored; zero if there is none
 	took      time.Duration // the duration of the last flush
 	loading   bool          // a table is being loaded, and is flushed as late as slowestFlushes allows
 	soon      atomic.Bool   // a flush is near, so the next work must come with its positions
+	idle      atomic.Bool   // no periodic work can become due before the target runs, changes or flushes again
 }
 
 // touch records a change that is not stored.
 func (f *flushTimer) touch() {
 	if f.clean() {
 		f.dirtyFrom = time.Now()
+		f.idle.Store(false)
 	}
 }
 
@@ -63,5 +65,6 @@ func (f *flushTimer) maxAge(backfilling bool) time.Duration {
 // flushed records the end of a flush.
 func (f *flushTimer) flushed(began time.Time) {
 	f.dirtyFrom, f.took, f.loading = time.Time{}, time.Since(began), false
+	f.idle.Store(false)
 	f.pacer.spent.Add(int64(f.took))
 }

@@ -25,6 +25,7 @@ type group struct {
 	plan    *graph.Target
 	sources []graph.Inflow
 	parts   []ids.PartitionID // of sources, in the same order
+	empty   []bool            // likewise: the frontier does not wait for it; see graph.Input.Awaits
 
 	mu      sync.Mutex // held for bookkeeping alone, never while rows are worked on
 	state   *progress.Group[delivery]
@@ -81,6 +82,7 @@ func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets [
 	for _, s := range sources {
 		g.parts = append(g.parts, s.Partition)
 		in := plan.Inputs[s.Input]
+		g.empty = append(g.empty, !in.Awaits(s.Partition))
 		shape.Sources = append(shape.Sources, progress.Source{Output: in.Source.Log == nil, Level: in.Level})
 	}
 	shareCuts(targets)
@@ -205,7 +207,13 @@ func (g *group) advance() progress.Effects[delivery] {
 		case s.Log.ID == 0:
 			b.Each(g.parts[at:end], func(i int, closed ids.Tick) { g.state.Close(at+i, closed, 0) })
 		default:
-			b.EachWithData(s.Log.StoredIn(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
+			b.EachWithData(s.Log.StoredIn(), g.parts[at:end], func(i int, closed, last ids.Tick) {
+				// The backfill still needs a step from every source, which gives it a position.
+				if g.empty[at+i] && g.state.Done() >= g.view.Created {
+					closed, last = progress.MaxTick, 0
+				}
+				g.state.Close(at+i, closed, last)
+			})
 		}
 	}
 	g.state.Limit(min(g.rt.fence.limit(), g.limit()))

@@ -90,18 +90,13 @@ func (r *registry) partsOf(v *view, primaries []ids.PartitionID) viewParts {
 	return out
 }
 
-// newInventory lists everything that runs. Called with mu held.
-func (r *registry) newInventory(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) *inventory {
-	inv := &inventory{
-		clusterID: st.ClusterId, partitions: int(st.PartitionCount), primaries: slices.Sorted(maps.Keys(here)),
-		views: make(map[ids.StreamID]*view, len(r.views)), parts: make(map[ids.StreamID]viewParts, len(r.views)), byStream: map[ids.StreamID][][]*source.Source{},
+// emptyInventory returns an inventory without views for a placement.
+func emptyInventory(st *internalv1.ClusterState, primaries []ids.PartitionID) *inventory {
+	return &inventory{
+		clusterID: st.ClusterId, partitions: int(st.PartitionCount), primaries: primaries,
+		views: make(map[ids.StreamID]*view, len(st.Views)), parts: make(map[ids.StreamID]viewParts, len(st.Views)), byStream: map[ids.StreamID][][]*source.Source{},
+		alone: len(primaries) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 }),
 	}
-	inv.alone = len(here) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 })
-	for _, v := range slices.SortedFunc(maps.Values(r.views), func(a, b *view) int { return cmp.Compare(a.Created, b.Created) }) {
-		inv.addView(v, r.partsOf(v, inv.primaries))
-	}
-	inv.addGroups(r.groups)
-	return inv
 }
 
 // publish makes an inventory the current one. Called with registry.mu held.

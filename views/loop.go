@@ -87,7 +87,6 @@ func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 func (rt *Runtime) reap() {
 	rt.reg.mu.Lock()
 	defer rt.reg.mu.Unlock()
-	rt.reaped = true
 	for k, s := range rt.reg.sources {
 		if rt.reg.views[k.view].failed.Load() != nil {
 			s.Stop("the view has failed")

@@ -61,8 +61,8 @@ func (rt *Runtime) securePatches() {
 }
 
 // lostPatch reports whether a view waits for a patch that is not among some definitions. Called with registry.mu held.
-func (rt *Runtime) lostPatch(v *view, defs map[ids.StreamID]*internalv1.ViewDef) bool {
-	if v.patch == nil || defs[v.patch.ID] != nil {
+func (rt *Runtime) lostPatch(v *view, st *internalv1.ClusterState) bool {
+	if v.patch == nil || catalog.ViewByID(st, uint64(v.patch.ID)) != nil {
 		return false
 	}
 	for _, t := range rt.reg.targets {

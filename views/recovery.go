@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -58,9 +59,8 @@ func (r *Recovery) hold(l *heldTarget) {
 // dropHeld forgets the held targets of partitions that have moved, and of views that were dropped or restarted. Called with registry.mu held,
 // before anything else stores or deletes their state.
 func (r *Recovery) dropHeld(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
-	views := graph.CreatedTicks(st)
 	for k, l := range r.held {
-		if _, ok := here[k.p]; !ok || views[k.view] != l.plan.View.Created {
+		if _, ok := here[k.p]; !ok || ids.Tick(catalog.ViewByID(st, uint64(k.view)).GetCreatedTick()) != l.plan.View.Created {
 			l.end()
 			delete(r.held, k)
 		}

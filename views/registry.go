@@ -91,21 +91,6 @@ func (r *registry) upstream(plan *graph.Source, p ids.PartitionID) source.Upstre
 	return nil
 }
 
-// connectOutputs gives each target the list of the sources that read its output.
-func (r *registry) connectOutputs() {
-	outs := map[source.Upstream][]*source.Source{}
-	for _, s := range r.sources {
-		if s.Upstream() != nil {
-			outs[s.Upstream()] = append(outs[s.Upstream()], s)
-		}
-	}
-	for _, t := range r.targets {
-		if list := outs[t]; len(list)+len(*t.output.readers.Load()) > 0 { // of thousands of targets few are read
-			t.output.readers.Store(&list)
-		}
-	}
-}
-
 // dropSources stops the sources whose epoch has ended. Each source belongs to one epoch of its partition.
 func (r *registry) dropSources(here map[ids.PartitionID]ids.Epoch) {
 	for k, s := range r.sources {

@@ -62,20 +62,6 @@ func (t *target) TryPause() (done ids.Tick, flushed bool, held sync.Locker) {
 	return done, flushed, &t.mu
 }
 
-// configureShipping passes the current targets to the shipper. Called with registry.mu held.
-func (rt *Runtime) configureShipping(st *internalv1.ClusterState) {
-	writers := make([]*shipping.Writer, 0, len(rt.reg.targets))
-	for _, t := range rt.reg.targets {
-		writers = append(writers, t.writer)
-	}
-	for _, v := range rt.reg.views {
-		if v.Failed() {
-			writers = append(writers, rt.idleWriters(v)...)
-		}
-	}
-	rt.ship.Configure(st, writers)
-}
-
 // replicatedCut returns the lowest positions of some targets that are durable on all replicas, or false if a target has none yet.
 func replicatedCut(targets []*target, sources int) (progress.Cut, bool) {
 	cuts := make([]progress.Cut, 0, len(targets))

@@ -84,7 +84,6 @@ type Runtime struct {
 
 	// guarded by registry.mu
 	stored map[ids.PartitionID]bool // partitions that have, or may have, state here
-	reaped bool                     // a view may have failed since configureAll, which then also stops the views that read it
 }
 
 type viewPartition struct {
@@ -300,7 +299,11 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			requests := rt.durability.requests.Load()
 			refresh := turn%32 == 0 || requests != served
 			served = requests
+			all := refresh || rt.switching.Load()
 			for _, t := range rt.all.Load().targets {
+				if !all && t.timer.idle.Load() && !t.view.Failed() {
+					continue
+				}
 				if err := t.house(now, refresh); err != nil {
 					rt.failView(t.view, err)
 				}

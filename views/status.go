@@ -2,6 +2,7 @@ package views
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -45,23 +46,16 @@ func (s *Status) Stats() []*internalv1.ViewStats { return s.DetailedStats(0, 0) 
 // state. If only is not 0, it reports that view alone.
 func (s *Status) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewStats {
 	s.reg.mu.Lock()
-	views := make([]*view, 0, len(s.reg.views))
-	for _, v := range s.reg.views {
-		if only == 0 || v.ID == only {
-			views = append(views, v)
-		}
+	var views []*view
+	if only == 0 {
+		views = slices.Collect(maps.Values(s.reg.views))
+	} else if v := s.reg.views[only]; v != nil {
+		views = append(views, v)
 	}
-	targets := map[ids.StreamID][]*target{}
-	for k, t := range s.reg.targets {
-		if only == 0 || k.view == only {
-			targets[k.view] = append(targets[k.view], t)
-		}
-	}
-	sources := map[ids.StreamID][]*source.Source{}
-	for k, src := range s.reg.sources {
-		if only == 0 || k.view == only {
-			sources[k.view] = append(sources[k.view], src)
-		}
+	targets, sources := map[ids.StreamID][]*target{}, map[ids.StreamID][]*source.Source{}
+	for _, v := range views {
+		parts := s.all.Load().parts[v.ID]
+		targets[v.ID], sources[v.ID] = slices.Collect(maps.Values(parts.targets)), slices.Collect(maps.Values(parts.sources))
 	}
 	s.reg.mu.Unlock()
 	slices.SortFunc(views, func(a, b *view) int { return cmp.Compare(a.ID, b.ID) })

@@ -57,7 +57,7 @@ func losesReplica(st *internalv1.ClusterState, p ids.PartitionID) bool {
 }
 
 // holdBeforeStart returns an optional heldTarget if a target that was just loaded should ask the other replicas for their state before it
-// runs. first is as in configureTargets, and discarded means that the Repairer has deleted the target's state. Called with registry.mu held.
+// runs. first is as in connect, and discarded means that the Repairer has deleted the target's state. Called with registry.mu held.
 func (r *Recovery) holdBeforeStart(st *internalv1.ClusterState, t *target, first, discarded bool) *heldTarget {
 	_, wasPrimary := slices.BinarySearch(r.all.Load().primaries, t.p)
 	discarded = discarded && r.reg.followed(t.p)

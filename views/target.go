@@ -119,6 +119,7 @@ func (t *target) Run() bool {
 	}
 	t.ops.keepScratch(time.Now(), !t.closed && t.partial == 0)
 	t.ops.account.EndTurn()
+	t.timer.idle.Store(false)
 	t.mu.Unlock()
 	if err != nil {
 		t.rt.failView(t.view, err)

@@ -23,9 +23,11 @@ type view struct {
 	rt      *Runtime
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
 	wasHeld bool   // a target was held when the view was last taken down; guarded by registry.mu
-	reload  bool   // configureAll is to load it again; guarded by registry.mu
+	reload  bool   // configure is to load it again; guarded by registry.mu
 	patch   *view  // the patch for the tick Patched, while it exists; guarded by registry.mu
 	inputs  *source.Set
+
+	assigned *internalv1.ViewDef // by the last call of assign; guarded by registry.mu
 
 	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by registry.mu
 
@@ -118,7 +120,8 @@ func relationOwners(st *internalv1.ClusterState) map[string]uint64 {
 }
 
 // assign applies the name, the owner, the resource group and the history of the view's current definition.
-func (v *view) assign(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64) {
+func (v *view) assign(def *internalv1.ViewDef, owners map[string]uint64) {
+	v.assigned = def
 	v.usage.Assign(def.Name, owners[def.Name], def.ResourceGroup)
 	v.history.Store(def.HistoryUs)
 	v.pauses.Store(catalog.MayPause(def))

@@ -29,7 +29,7 @@ func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
 	}
 	some := false
 	for _, def := range st.Views {
-		switches := slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return widened[ids.StreamID(id)] })
+		switches := len(widened) > 0 && slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return widened[ids.StreamID(id)] })
 		v := rt.reg.views[ids.StreamID(def.Id)]
 		switches = switches || v.swapsWhenSecured() || v.patch != nil
 		v.switching.Store(switches)

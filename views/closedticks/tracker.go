@@ -184,15 +184,29 @@ func (t *Tracker) Lowest() ids.Tick { return ids.Tick(t.bottom.Load()) }
 // Highest is the highest tick that any partition has closed.
 func (t *Tracker) Highest() ids.Tick { return ids.Tick(t.top.Load()) }
 
-// LastData returns the last tick in which any of the logs may have received records, and the tick up to which that is known.
-func (t *Tracker) LastData(logs []ids.StreamID) (last, closed ids.Tick) {
+// LowestOf is Lowest for some partitions, each listed once. For none, it is Lowest.
+func (t *Tracker) LowestOf(parts []ids.PartitionID) ids.Tick {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	last = t.base
+	if len(parts) == 0 || len(parts) >= len(t.parts) {
+		return t.closed
+	}
+	lowest := progress.MaxTick
+	for _, p := range parts {
+		lowest = min(lowest, t.parts[p].closed)
+	}
+	return lowest
+}
+
+// LastData returns the last tick in which any of the logs may have received records, in the ticks that are known to be closed.
+func (t *Tracker) LastData(logs []ids.StreamID) ids.Tick {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	last := t.base
 	for _, l := range logs {
 		last = max(last, t.latest[l])
 	}
-	return last, t.closed
+	return last
 }
 
 // closeThere notes what another node's partitions have closed.
@@ -312,5 +326,5 @@ func (t *Tracker) KeepStreams(keep func(ids.StreamID) bool) {
 	}
 }
 
-// DataVersion returns a counter that increases whenever the first result of LastData may have changed.
+// DataVersion returns a counter that increases whenever the result of LastData may have changed.
 func (t *Tracker) DataVersion() uint64 { return t.rises.Load() }

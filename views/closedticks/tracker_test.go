@@ -38,7 +38,7 @@ func TestTrackerNews(t *testing.T) {
 				t.Fatalf("seed %d: the other node knows\n%v\nof\n%v", seed, there.last, here.last)
 			}
 			for _, b := range []*Tracker{here, there} {
-				gotLast, gotClosed := b.LastData([]ids.StreamID{ids.StreamID(s + 1)})
+				gotLast, gotClosed := b.LastData([]ids.StreamID{ids.StreamID(s + 1)}), b.LowestOf(nil)
 				if gotLast != max(base, last[s]) || gotClosed != slices.Min(closed) || b.Highest() != slices.Max(closed) {
 					t.Fatalf("seed %d: records at %d, closed %d to %d; want %d, and %v", seed, gotLast, gotClosed, b.Highest(), max(base, last[s]), closed)
 				}
@@ -63,7 +63,7 @@ func TestTrackerGrows(t *testing.T) {
 	b.closeThere(1000, []uint32{0, 1}, []lastData{{1, stream, 900}})
 	b.closeThere(2000, []uint32{0, 1, 3}, []lastData{{3, stream, 2000}})
 	b.Resize(4)
-	if last, closed := b.LastData([]ids.StreamID{stream}); last != 2000 || closed != 1000 {
+	if last, closed := b.LastData([]ids.StreamID{stream}), b.LowestOf(nil); last != 2000 || closed != 1000 {
 		t.Errorf("records at %d, closed %d; want 2000 and 1000", last, closed)
 	}
 	b.closeThere(500, []uint32{2}, nil)

@@ -103,7 +103,7 @@ func (p *passing) findDue() {
 	p.rises = rises
 	for i := range p.logs {
 		l := &p.logs[i]
-		if last, _ := b.LastData([]ids.StreamID{l.id}); last > l.last {
+		if last := b.LastData([]ids.StreamID{l.id}); last > l.last {
 			l.last = last
 			for _, s := range l.sources {
 				p.owe(s, false)

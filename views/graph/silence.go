@@ -15,9 +15,10 @@ import (
 // causes is all that can make a stage, or one before it, put out rows. It is immutable.
 type causes struct {
 	logs    []ids.StreamID
-	created ids.Tick // of the youngest of their views or patches, or of the partitions and rules by which they use event times
-	idle    ids.Tick // so long after the last record a watermark may still rise, as partitions become idle
-	timed   bool     // the time alone changes rows
+	parts   []ids.PartitionID // in which the logs can have records
+	created ids.Tick          // of the youngest of their views or patches, or of the partitions and rules by which they use event times
+	idle    ids.Tick          // so long after the last record a watermark may still rise, as partitions become idle
+	timed   bool              // the time alone changes rows
 }
 
 // causesOf returns those of a stage whose inputs and marks are known.
@@ -26,10 +27,15 @@ func causesOf(t *Target) causes {
 	for _, in := range t.Inputs {
 		if l := in.Source.Log; l != nil {
 			c.logs = append(c.logs, l.StoredIn())
+			for p := range ids.PartitionID(in.Span) {
+				if l.Has(p) {
+					c.parts = append(c.parts, p)
+				}
+			}
 			continue
 		}
 		up := &in.Source.From.causes
-		c.logs = append(c.logs, up.logs...)
+		c.logs, c.parts = append(c.logs, up.logs...), append(c.parts, up.parts...)
 		c.created, c.idle, c.timed = max(c.created, up.created), max(c.idle, up.idle), c.timed || up.timed
 	}
 	for _, m := range t.marks {
@@ -41,7 +47,8 @@ func causesOf(t *Target) causes {
 	}
 	c.timed = c.timed || t.MarksRiseByTime()
 	slices.Sort(c.logs)
-	c.logs = slices.Compact(c.logs)
+	slices.Sort(c.parts)
+	c.logs, c.parts = slices.Compact(c.logs), slices.Clone(slices.Compact(c.parts))
 	return c
 }
 
@@ -54,7 +61,8 @@ type Silence struct {
 // Silence derives the silence of the stage that the source reads from the closed ticks.
 func (s *Source) Silence(b *closedticks.Tracker) Silence {
 	c := &s.From.causes
-	last, closed := b.LastData(c.logs)
+	closed := b.LowestOf(c.parts) // first, so that the last data covers it
+	last := b.LastData(c.logs)
 	last = max(last, c.created, s.View.Created)
 	if c.timed {
 		return Silence{last, progress.MaxTick, closed}

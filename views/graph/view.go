@@ -185,12 +185,3 @@ func (v *View) Last() *Target { return v.Targets[len(v.Targets)-1] }
 
 // Lookup returns a view that is already compiled, or nil. failure is not nil if that view has failed, and gives the reason.
 type Lookup func(id ids.StreamID) (v *View, failure *string)
-
-// CreatedTicks returns the created_tick of each view in a state.
-func CreatedTicks(st *internalv1.ClusterState) map[ids.StreamID]ids.Tick {
-	views := map[ids.StreamID]ids.Tick{}
-	for _, v := range st.Views {
-		views[ids.StreamID(v.Id)] = ids.Tick(v.CreatedTick)
-	}
-	return views
-}

@@ -25,6 +25,22 @@ func (l *Log) span() int {
 	return n
 }
 
+// Has reports whether the log has a partition in one of the cluster's. Elsewhere it is empty until it is widened, which compiles its readers again.
+func (l *Log) Has(p ids.PartitionID) bool {
+	if l.ID == 0 { // it only provides the closed ticks
+		return true
+	}
+	_, ok := l.layout.Partition(p, int(l.Stream.Topic.GetLane()))
+	return ok
+}
+
+// Awaits reports whether a target must wait for a partition to close its ticks. It need not if the input is empty there, provided that another
+// inflow of the same input limits its progress. A failure of a partition thus does not stop the views over narrow streams elsewhere.
+func (in *Input) Awaits(p ids.PartitionID) bool {
+	l := in.Source.Log
+	return l == nil || l.Has(p) || l.Stream.Topic.GetLane() != 0 || in.Local && in.Source.View.Occupies(p)
+}
+
 // route says to which target a source sends the rows that the plan leaves in their partition.
 type route struct {
 	fold   int   // source partition q sends to (q mod fold) mod the view's width; 0: to q mod the view's width

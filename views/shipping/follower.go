@@ -12,7 +12,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views/graph"
 )
 
 // Follower applies and serves the shards of the partitions that this node replicates without being their primary. It is safe for
@@ -61,18 +60,11 @@ func (in *Follower) init(s *Shipper) {
 	in.views, in.parts, in.streams = map[ids.StreamID]ids.Tick{}, map[ids.PartitionID]*inPart{}, map[*inStream]struct{}{}
 }
 
-// configure takes out what a new state doesn't have any more: when it returns, nothing is applied to that. What is new comes
-// with admit, once the targets and views before it have stored what they had and have been deleted: they would
-// write over what is applied.
+// configure applies a placement to the partitions that are followed already. When it returns, nothing is applied to the others. New ones come with
+// admit, once the targets that were here have stored their state, which would otherwise overwrite what is applied.
 func (in *Follower) configure(st *internalv1.ClusterState) {
-	views := graph.CreatedTicks(st)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for id, created := range in.views {
-		if views[id] != created {
-			in.forgetView(id)
-		}
-	}
 	parts := map[ids.PartitionID]*inPart{}
 	in.eachFollowed(st, func(p ids.PartitionID, cfg *internalv1.PartitionConfig) {
 		if part := in.parts[p]; part != nil {
@@ -83,35 +75,29 @@ func (in *Follower) configure(st *internalv1.ClusterState) {
 	in.parts = parts
 }
 
-// forgetView stops applying the shards of a view. Called with mu held.
-func (in *Follower) forgetView(id ids.StreamID) {
-	delete(in.views, id)
+// dropViews stops applying the shards of some views.
+func (in *Follower) dropViews(dropped []ids.StreamID) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	gone := map[ids.StreamID]bool{}
+	for _, id := range dropped {
+		gone[id] = true
+		delete(in.views, id)
+	}
 	for _, part := range in.parts {
-		maps.DeleteFunc(part.shards, func(k Key, _ *inShard) bool { return k.View == id })
+		maps.DeleteFunc(part.shards, func(k Key, _ *inShard) bool { return gone[k.View] })
 	}
 }
 
-func (in *Follower) dropViews(dropped map[ids.StreamID]bool) {
+// admit adds the new views and partitions. views is Update.Views.
+func (in *Follower) admit(st *internalv1.ClusterState, views map[ids.StreamID]ids.Tick) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for id := range dropped {
-		in.forgetView(id)
+	for id, created := range views {
+		if created != 0 {
+			in.views[id] = created
+		}
 	}
-}
-
-func (in *Follower) admitViews(created []*internalv1.ViewDef) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	for _, def := range created {
-		in.views[ids.StreamID(def.Id)] = ids.Tick(def.CreatedTick)
-	}
-}
-
-// admit adds what is new in a state that configure was called with.
-func (in *Follower) admit(st *internalv1.ClusterState) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.views = graph.CreatedTicks(st)
 	in.eachFollowed(st, func(p ids.PartitionID, cfg *internalv1.PartitionConfig) {
 		if in.parts[p] == nil {
 			in.parts[p] = &inPart{primary: ids.NodeID(cfg.Primary), epoch: ids.Epoch(cfg.Epoch), shards: map[Key]*inShard{}}

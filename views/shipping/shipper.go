@@ -2,6 +2,7 @@ package shipping
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -11,7 +12,6 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -51,8 +51,8 @@ func (b *shardBatch) fits(m Mark) bool { return m.continues(b.from) && m.Floor <
 // next is the number that the next batch will have. Called with mu held.
 func (l *shard) next() uint64 { return l.first + uint64(len(l.ring)) }
 
-// Shipper is one node's part in shipping. It is safe for concurrent use, but the caller must serialize Prepare, DiscardUnusable and
-// Configure.
+// Shipper is one node's part in shipping. It is safe for concurrent use, but the caller must serialize PrepareMoves, PrepareDrop,
+// DiscardUnusable and Configure.
 type Shipper struct {
 	ctx  context.Context
 	deps Deps
@@ -60,7 +60,7 @@ type Shipper struct {
 	in   Follower
 
 	mu     sync.Mutex
-	shards map[Key]*shard
+	shards map[ids.StreamID]map[Key]*shard // by view
 	links  map[ids.NodeID]*link
 	peers  atomic.Int32 // len(links)
 
@@ -80,7 +80,7 @@ type Shipper struct {
 
 // New returns a shipper whose goroutines and streams end with ctx. cfg must be valid.
 func New(ctx context.Context, cfg Config, deps Deps) *Shipper {
-	s := &Shipper{ctx: ctx, deps: deps, cfg: cfg, shards: map[Key]*shard{}, links: map[ids.NodeID]*link{}}
+	s := &Shipper{ctx: ctx, deps: deps, cfg: cfg, shards: map[ids.StreamID]map[Key]*shard{}, links: map[ids.NodeID]*link{}}
 	s.in.init(s)
 	return s
 }
@@ -161,7 +161,7 @@ func (l *shard) drop(number uint64) {
 	}
 }
 
-// DiscardUnusable deletes a shard that is a partial copy, or belongs to a view with a different created_tick. Call it after Prepare and
+// DiscardUnusable deletes a shard that is a partial copy, or belongs to a view with a different created_tick. Call it after PrepareDrop and
 // before the target is loaded.
 func (s *Shipper) DiscardUnusable(k Key, created ids.Tick) error {
 	m, err := ReadMark(s.deps.Store, k)
@@ -189,14 +189,19 @@ func (l *shard) over() bool {
 	return l.closed
 }
 
-// dismiss closes the shards that are gone, and forgets what is kept of them. Called with mu held.
-func (s *Shipper) dismiss(gone func(Key, *shard) bool) {
+// dismiss closes those shards of some views that are gone, and forgets what is kept of them. Called with mu held.
+func (s *Shipper) dismiss(views iter.Seq[ids.StreamID], gone func(*shard) bool) {
 	closed := map[*shard]bool{}
-	for k, l := range s.shards {
-		if gone(k, l) {
-			l.close()
-			delete(s.shards, k)
-			closed[l] = true
+	for id := range views {
+		for k, l := range s.shards[id] {
+			if gone(l) {
+				l.close()
+				delete(s.shards[id], k)
+				closed[l] = true
+			}
+		}
+		if len(s.shards[id]) == 0 {
+			delete(s.shards, id)
 		}
 	}
 	if len(closed) > 0 {
@@ -207,60 +212,64 @@ func (s *Shipper) dismiss(gone func(Key, *shard) bool) {
 	}
 }
 
-// Prepare stops sending and receiving the shards that a new cluster state removes from this node. When it returns, they may be loaded or
-// deleted.
-func (s *Shipper) Prepare(st *internalv1.ClusterState) {
-	views := graph.CreatedTicks(st)
+// PrepareMoves stops sending and receiving the shards that a new placement removes from this node. When it returns, they may be loaded or deleted.
+func (s *Shipper) PrepareMoves(st *internalv1.ClusterState) {
 	s.in.configure(st)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dismiss(func(k Key, l *shard) bool {
-		return views[k.View] != l.writer.view.Created || st.Partitions[k.Partition].Primary != string(s.deps.Self)
-	})
+	s.dismiss(maps.Keys(s.shards), func(l *shard) bool { return st.Partitions[l.key.Partition].Primary != string(s.deps.Self) })
 }
 
-// Configure starts shipping for exactly these writers, and accepts the shards of the partitions that this node follows. Call it after
-// Prepare, when departing targets have flushed and before new ones run.
-func (s *Shipper) Configure(st *internalv1.ClusterState, writers []*Writer) {
-	s.in.admit(st)
-	defer s.ExpireStatus() // after mu is released
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	current := make(map[*Writer]bool, len(writers))
-	for _, w := range writers {
-		current[w] = true
-	}
-	s.dismiss(func(_ Key, l *shard) bool { return !current[l.writer] })
-	s.addWriters(st, writers, map[ids.NodeID]map[Key]wantedShard{})
-}
-
-// PrepareDrop is Prepare for a state that keeps the placement of all partitions, and the created_tick of all views but the dropped ones.
-func (s *Shipper) PrepareDrop(dropped map[ids.StreamID]bool) {
+// PrepareDrop is PrepareMoves for the shards of views that were dropped, or have another created_tick.
+func (s *Shipper) PrepareDrop(dropped []ids.StreamID) {
 	if len(dropped) == 0 {
 		return
 	}
 	s.in.dropViews(dropped)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dismiss(func(k Key, _ *shard) bool { return dropped[k.View] })
+	s.dismiss(slices.Values(dropped), func(*shard) bool { return true })
 }
 
-// ConfigureDiff is Configure after PrepareDrop. writers are those of the created views.
-func (s *Shipper) ConfigureDiff(st *internalv1.ClusterState, created []*internalv1.ViewDef, dropped map[ids.StreamID]bool, writers []*Writer) {
-	s.in.admitViews(created)
+// Update describes the views whose shards may have changed.
+type Update struct {
+	Views   map[ids.StreamID]ids.Tick // with their created_tick, or 0 if they were dropped
+	Writers []*Writer                 // all that these views have now
+	All     bool                      // Views has every view, which is required after PrepareMoves
+}
+
+// Configure starts shipping for the writers of an update, and accepts the shards of the partitions that this node follows. Call it after PrepareMoves
+// and PrepareDrop, when departing targets have flushed and before new ones run.
+func (s *Shipper) Configure(st *internalv1.ClusterState, u Update) {
+	if len(u.Views) == 0 && !u.All {
+		return
+	}
+	s.in.admit(st, u.Views)
 	defer s.ExpireStatus() // after mu is released
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	current := make(map[*Writer]bool, len(u.Writers))
+	for _, w := range u.Writers {
+		current[w] = true
+	}
+	s.dismiss(maps.Keys(u.Views), func(l *shard) bool { return !current[l.writer] })
 	wanted := map[ids.NodeID]map[Key]wantedShard{}
 	for node, link := range s.links {
+		if u.All {
+			break
+		}
 		link.mu.Lock()
 		kept := maps.Clone(link.wanted) // the link's session may be reading the original
 		link.mu.Unlock()
-		if maps.DeleteFunc(kept, func(k Key, _ wantedShard) bool { return dropped[k.View] }); len(kept) > 0 {
+		maps.DeleteFunc(kept, func(k Key, _ wantedShard) bool {
+			_, changed := u.Views[k.View]
+			return changed
+		})
+		if len(kept) > 0 {
 			wanted[node] = kept
 		}
 	}
-	s.addWriters(st, writers, wanted)
+	s.addWriters(st, u.Writers, wanted)
 }
 
 // addWriters adds the shards of writers to those that each node is to get, and passes the result to the links. Called with mu held.
@@ -268,12 +277,15 @@ func (s *Shipper) addWriters(st *internalv1.ClusterState, writers []*Writer, wan
 	self := string(s.deps.Self)
 	for _, w := range writers {
 		k := w.key
-		l := s.shards[k]
+		l := s.shards[k.View][k]
 		if l == nil {
 			l = &shard{key: k, writer: w}
 			l.head = w.mark
 			l.size.Store(w.target.StoredBytes())
-			s.shards[k] = l
+			if s.shards[k.View] == nil {
+				s.shards[k.View] = map[Key]*shard{}
+			}
+			s.shards[k.View][k] = l
 		}
 		cfg := st.Partitions[k.Partition]
 		l.quorum.Store(int32(catalog.MinInSync(st.Replicas, len(cfg.Replicas))))

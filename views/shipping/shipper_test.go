@@ -97,8 +97,8 @@ func newPair(t *testing.T) *pair {
 		must(t, conn.Close())
 	})
 	p.writer = p.primary.NewWriter(p.key, p.view, Mark{}, p)
-	p.replica.Configure(clusterState("n0", 1), nil)
-	p.primary.Configure(clusterState("n0", 1), []*Writer{p.writer})
+	p.replica.Configure(clusterState("n0", 1), p.update())
+	p.primary.Configure(clusterState("n0", 1), p.update(p.writer))
 	p.flush(testTick, []byte("row"))
 	p.awaitShipped(testTick)
 	return p
@@ -195,6 +195,10 @@ func TestShipFences(t *testing.T) {
 	p.expect(p.replica, testTick+1, []byte("next"))
 }
 
+func (p *pair) update(writers ...*Writer) Update {
+	return Update{Views: map[ids.StreamID]ids.Tick{p.view.ID: p.view.Created}, Writers: writers, All: true}
+}
+
 // TestShipRefused: a replica that learns of a new epoch first refuses the primary's batch, and must then ignore the notice that covers it.
 func TestShipRefused(t *testing.T) {
 	const later = testTick + 1000
@@ -202,8 +206,8 @@ func TestShipRefused(t *testing.T) {
 	s := &inStream{in: p.replica.Follower(), from: "n0", shards: map[uint64]openShard{}}
 	notice := &internalv1.ShipNotice{Closed: []*internalv1.ShipClosed{{Tick: later}}, Covered: []*internalv1.ShipCovered{{View: 100, Tick: later}}}
 	s.open(&internalv1.ShipOpen{Lane: 1, View: 100, Epoch: 1}, &internalv1.ShipResponse{})
-	p.replica.Prepare(clusterState("n0", 2))
-	p.replica.Configure(clusterState("n0", 2), nil)
+	p.replica.PrepareMoves(clusterState("n0", 2))
+	p.replica.Configure(clusterState("n0", 2), p.update())
 	resp := &internalv1.ShipResponse{}
 	must(t, s.piece(&internalv1.ShipPiece{Lane: 1, From: testTick, To: later, Born: testCreated, Floor: testCreated}, resp))
 	if len(resp.Refused) != 1 {
@@ -235,11 +239,11 @@ func TestShipClosedShard(t *testing.T) {
 // TestShipAfterFlush: a departing primary accepts nothing before its own target has flushed, which would overwrite newer state.
 func TestShipAfterFlush(t *testing.T) {
 	p, moved := newPair(t), clusterState("n1", 2)
-	p.primary.Prepare(moved)
+	p.primary.PrepareMoves(moved)
 	if _, err := p.primary.in.open("n1", p.key, 2); fault.KindOf(err) != fault.NotFound {
 		t.Fatalf("before the target has flushed: %v", err)
 	}
-	p.primary.Configure(moved, nil)
+	p.primary.Configure(moved, p.update())
 	_, err := p.primary.in.open("n1", p.key, 2)
 	must(t, err)
 }

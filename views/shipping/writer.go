@@ -2,6 +2,7 @@ package shipping
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -115,14 +116,14 @@ func (w *Writer) Withdraw() {
 	s := w.shipper
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.dismiss(func(_ Key, l *shard) bool { return l.writer == w })
+	s.dismiss(slices.Values([]ids.StreamID{w.key.View}), func(l *shard) bool { return l.writer == w })
 }
 
 // shard returns the writer's shard, or nil if it is not being shipped.
 func (w *Writer) shard() *shard {
 	w.shipper.mu.Lock()
 	defer w.shipper.mu.Unlock()
-	if l := w.shipper.shards[w.key]; l != nil && l.writer == w {
+	if l := w.shipper.shards[w.key.View][w.key]; l != nil && l.writer == w {
 		return l
 	}
 	return nil
