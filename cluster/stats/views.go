@@ -128,6 +128,18 @@ func (co *Collector) ViewTotals(ctx context.Context, view uint64) map[uint64]*Vi
 	return totals
 }
 
+// TotalsOf is ViewTotals for some views, without the details.
+func (co *Collector) TotalsOf(ctx context.Context, views []uint64) map[uint64]*ViewTotals {
+	totals := map[uint64]*ViewTotals{}
+	for _, view := range views {
+		stats, _ := co.All(ctx, &internalv1.StatsRequest{Only: view}, peers.AskTimeout)
+		for _, st := range stats {
+			AddViews(totals, st)
+		}
+	}
+	return totals
+}
+
 // ViewStatus is the state of a view, as SHOW VIEWS and EXPLAIN ANALYZE report it.
 type ViewStatus struct {
 	*ViewTotals

@@ -38,7 +38,7 @@ func (r *Replacer) isPatchSpent(ctx context.Context, c *catalogcache.Snapshot, p
 	if def == nil {
 		return true
 	}
-	totals := r.totals(ctx)
+	totals := r.totalsOf(ctx, c, def.Id, patch.Id)
 	v := totals[def.Id]
 	return hasFailed(totals[patch.Id]) || v != nil && int(v.Covered) >= catalog.ViewWidth(c.State, def) && v.DurableTick >= patch.PatchedTick
 }
@@ -57,7 +57,7 @@ func (r *Replacer) awaitsRevert(ctx context.Context, c *catalogcache.Snapshot, o
 		return false
 	case checked[old.Id].IsZero():
 		checked[old.Id] = time.Now()
-		return !hasFailed(r.totals(ctx)[old.Id])
+		return !hasFailed(r.totalsOf(ctx, c, old.Id)[old.Id])
 	}
 	return true
 }

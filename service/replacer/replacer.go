@@ -32,6 +32,7 @@ type Coordinator interface {
 // Statistics reports the progress of views across the cluster; view 0 selects all.
 type Statistics interface {
 	ViewTotals(ctx context.Context, view uint64) map[uint64]*stats.ViewTotals
+	TotalsOf(ctx context.Context, views []uint64) map[uint64]*stats.ViewTotals
 }
 
 // Sinks reports the progress of sinks.
@@ -68,7 +69,8 @@ func (r *Replacer) Swap(ctx context.Context, id uint64) {
 		if d.GetReplaces() == 0 {
 			return
 		}
-		totals, group := r.totals(ctx), catalog.Group(c.State, d)
+		group := catalog.Group(c.State, d)
+		totals := r.groupTotals(ctx, c, group)
 		if d.Inheritance.GetAutomatic() && slices.ContainsFunc(group, func(v *internalv1.ViewDef) bool { return hasFailed(totals[v.Id]) }) {
 			r.abandon(ctx, c, d, totals)
 		} else if !slices.ContainsFunc(group, func(v *internalv1.ViewDef) bool { return !r.caughtUp(c, v, totals) }) && !awaitsEarlierPatch(c, d) {
@@ -84,6 +86,27 @@ func (r *Replacer) Swap(ctx context.Context, id uint64) {
 func (r *Replacer) totals(ctx context.Context) map[uint64]*stats.ViewTotals {
 	totals, _, _ := r.polls.Do("", func() (any, error) { return r.Stats.ViewTotals(ctx, 0), nil })
 	return totals.(map[uint64]*stats.ViewTotals)
+}
+
+// groupTotals returns at least the statistics of some replacements and of the views that they replace.
+func (r *Replacer) groupTotals(ctx context.Context, c *catalogcache.Snapshot, group []*internalv1.ViewDef) map[uint64]*stats.ViewTotals {
+	var views []uint64
+	for _, v := range group {
+		if views = append(views, v.Id); v.Replaces != 0 {
+			views = append(views, v.Replaces)
+		}
+	}
+	return r.totalsOf(ctx, c, views...)
+}
+
+// totalsOf returns at least the statistics of some views. A request for each is cheaper than one for all views only if they are a small part of the
+// catalog.
+func (r *Replacer) totalsOf(ctx context.Context, c *catalogcache.Snapshot, views ...uint64) map[uint64]*stats.ViewTotals {
+	const viewsPerRequest = 16 // the statistics of so many cost about as much as one request
+	if len(views)*viewsPerRequest > len(c.State.Views) {
+		return r.totals(ctx)
+	}
+	return r.Stats.TotalsOf(ctx, views)
 }
 
 // HasReplaced reports whether a swap has left work for Retire.
