@@ -28,7 +28,7 @@ func bootstrap(w *workingState, cmd header, res *internalv1.CommandResult, b *in
 	}
 	m := cloneMember(b.Member)
 	m.State, m.Voter, m.Broker, m.Kafka = internalv1.MemberState_MEMBER_STATE_ALIVE, true, 0, ""
-	w.st.ClusterId, w.st.PartitionCount, w.st.Replicas = b.ClusterId, b.PartitionCount, b.Replicas
+	w.st.ClusterId, w.st.PartitionCount, w.st.Replicas, w.st.AddsPartitions = b.ClusterId, b.PartitionCount, b.Replicas, b.AddsPartitions
 	w.st.Members, w.st.NextObjectId = []*internalv1.Member{m}, 1
 	w.st.Partitions = make([]*internalv1.PartitionConfig, b.PartitionCount)
 	for p := range w.st.Partitions {

@@ -37,6 +37,8 @@ func applyToTopology(w *workingState, cmd header, res *internalv1.CommandResult,
 		return topologyOf(w, cmd.Index, res).registerMember(op.RegisterMember)
 	case *internalv1.Command_SetMemberState:
 		return topologyOf(w, cmd.Index, res).setMemberState(op.SetMemberState)
+	case *internalv1.Command_SetMaintenance:
+		return topologyOf(w, cmd.Index, res).setMaintenance(op.SetMaintenance, int64(cmd.TimeUs))
 	case *internalv1.Command_RemoveMember:
 		return topologyOf(w, cmd.Index, res).removeMember(op.RemoveMember)
 	case *internalv1.Command_RegisterBroker:

@@ -47,7 +47,7 @@ func StateName(s internalv1.MemberState) string {
 func cloneMember(m *internalv1.Member) *internalv1.Member {
 	return &internalv1.Member{
 		Id: m.Id, Name: m.Name, Zone: m.Zone, Grpc: m.Grpc, Gossip: m.Gossip, Http: m.Http, Pg: m.Pg,
-		Weight: m.Weight, State: m.State, Voter: m.Voter, Broker: m.Broker, Kafka: m.Kafka,
+		Weight: m.Weight, State: m.State, Voter: m.Voter, Broker: m.Broker, Kafka: m.Kafka, MaintenanceUntilUs: m.MaintenanceUntilUs,
 	}
 }
 
@@ -125,7 +125,7 @@ func (t *topology) registerMember(r *internalv1.RegisterMember) error {
 		return err
 	}
 	m := cloneMember(in)
-	m.State, m.Voter, m.Broker, m.Kafka = joining, false, 0, ""
+	m.State, m.Voter, m.Broker, m.Kafka, m.MaintenanceUntilUs = joining, false, 0, "", old.GetMaintenanceUntilUs()
 	if old != nil {
 		m.State, m.Voter, m.Broker, m.Kafka = old.State, old.Voter, old.Broker, old.Kafka
 		// A dead or drained node rejoins when it restarts.
@@ -218,6 +218,27 @@ func (t *topology) setMemberState(s *internalv1.SetMemberState) error {
 	c.State = s.State
 	t.setMember(c)
 	t.res.Member = c
+	return nil
+}
+
+// MaxMaintenance bounds one announcement of maintenance, so that a forgotten one does not leave partitions without a replica forever.
+const MaxMaintenance = 7 * 24 * time.Hour
+
+// setMaintenance sets the end of a member's maintenance. nowUs is the command's time.
+func (t *topology) setMaintenance(s *internalv1.SetMaintenance, nowUs int64) error {
+	_, m := findMember(t.members.all(), s.Id)
+	switch {
+	case m == nil || m.State == removed:
+		return fault.New(fault.NotFound, "no member has the id %s", OneLine(s.Id)).WithReason(ReasonUnknownMember)
+	case s.ForUs < 0 || s.ForUs > MaxMaintenance.Microseconds():
+		return fault.New(fault.Invalid, "maintenance must last between 0 and 7 days; for a longer absence, drain node %q", m.Name)
+	}
+	m = cloneMember(m)
+	if m.MaintenanceUntilUs = 0; s.ForUs > 0 {
+		m.MaintenanceUntilUs = nowUs + s.ForUs
+	}
+	t.setMember(m)
+	t.res.Member = m
 	return nil
 }
 

@@ -18,6 +18,17 @@ func ClonePartition(p *internalv1.PartitionConfig) *internalv1.PartitionConfig {
 // there are fewer.
 func MinInSync(target uint32, replicas int) int { return min(int(target), replicas)/2 + 1 }
 
+// HasQuorum reports whether enough of a partition's in-sync replicas are not known to be dead for it to accept appends.
+func HasQuorum(st *internalv1.ClusterState, p *internalv1.PartitionConfig) bool {
+	live := 0
+	for _, id := range p.InSync {
+		if _, m := FindMember(st, id); m.GetState() != dead {
+			live++
+		}
+	}
+	return live >= MinInSync(st.Replicas, len(p.Replicas))
+}
+
 // setPartitions applies each change independently. If a single change is rejected, that is an error. Among several, it is listed in the result.
 func (t *topology) setPartitions(s *internalv1.SetPartition) error {
 	parts, changed := slices.Clone(t.partitions.all()), false

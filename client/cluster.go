@@ -38,6 +38,19 @@ func (a Cluster) Drain(ctx context.Context, node string) error {
 	})
 }
 
+// Maintain announces that a node will be away for a time from now, during which its replicas are not rebuilt on other nodes. It returns the end of the
+// maintenance. A duration of 0 ends it, and returns the zero time.
+func (a Cluster) Maintain(ctx context.Context, node string, d time.Duration) (until time.Time, err error) {
+	err = a.c.each(ctx, func(ctx context.Context, n *nodeConn) error {
+		resp, err := millracev1.NewClusterClient(n.cc).Maintain(ctx, &millracev1.MaintainRequest{Node: node, DurationUs: d.Microseconds()})
+		if resp.GetUntilUs() != 0 {
+			until = time.UnixMicro(resp.UntilUs)
+		}
+		return err
+	})
+	return until, err
+}
+
 // Archive reports on tiered storage. If url is not empty, it first makes that the cluster's archive. It may be repeated.
 func (a Cluster) Archive(ctx context.Context, url string) (status *millracev1.ArchiveResponse, err error) {
 	err = a.c.once(ctx, func(ctx context.Context, n *nodeConn) (err error) {

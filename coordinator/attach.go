@@ -35,15 +35,13 @@ func (c *Coordinator) nodeReport() *internalv1.NodeReport {
 		PendingBytes: load.PendingBytes, CommitUs: uint64(load.CommitTime.Microseconds()), TicksBehind: load.TicksBehind,
 		RequestTick: c.request.Swap(false) || urges, Stopping: c.stopping.Load(), Waiting: blocked || load.Subscribed, Asks: !blocked && !urges, DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
 		AppendBytes: load.AppendBytes, Needs: load.Needs, Latencies: load.Latencies, Stutters: len(load.Latencies) > 0 && c.stutter.read(),
+		Unreached: load.Unreached, Loss: load.Loss, Disk: load.Disk, Cpu: load.CPU,
 	}
 	for _, p := range load.Progress {
 		r.Progress = append(r.Progress, &internalv1.ReplicaProgress{
 			Partition: uint32(p.Partition), Node: string(p.Node), DoneBytes: p.Done, TotalBytes: p.Total,
 			ViewsBehind: p.ViewsBehind, StateDoneBytes: p.StateDone, StateTotalBytes: p.StateTotal,
 		})
-	}
-	for _, id := range load.Unreached {
-		r.Unreached = append(r.Unreached, string(id))
 	}
 	for _, p := range load.Refusing {
 		r.Refusing = append(r.Refusing, uint32(p))

@@ -35,6 +35,8 @@ type Config struct {
 	// Partitions and Replicas shape the cluster that this node makes when it makes one; else they are ignored.
 	Partitions int // 1 to 4096; Grow raises it later
 	Replicas   int // target; a smaller cluster keeps as many copies as it has nodes
+	// AddsPartitions makes the leaders of that cluster add partitions as nodes join.
+	AddsPartitions bool
 	// Access is who may log in to that cluster; nil: nobody has to.
 	Access *internalv1.Access
 
@@ -127,7 +129,8 @@ type DetectionConfig struct {
 	StartGrace   time.Duration
 	DeadAfter    time.Duration // down for so long, and gossip agrees: the member is declared dead
 	DeadAnyway   time.Duration // down for so long: whatever gossip says
-	ReplaceAfter time.Duration // down for so long: its replicas and its vote go to others
+	AbsentAfter  time.Duration // down for so long: see stateAbsent
+	ReplaceAfter time.Duration // down for so long, and not in maintenance: see stateGone
 }
 
 // MoveConfig throttles the movement of partitions.
@@ -135,8 +138,8 @@ type MoveConfig struct {
 	CopiesPerNode int           // partitions that a node copies at once
 	QuickCopies   int           // the same while its copies are done within QuickCopy, as those of small partitions are
 	QuickCopy     time.Duration // a copy that takes longer ends the haste
-	Handovers     int           // at once, in the whole cluster
-	HandoverLimit time.Duration // a handover that takes longer is called off
+	Handovers     int           // to or from one node at once
+	HandoverLimit time.Duration // a handover that takes longer is canceled, or becomes a failover
 	Interval      time.Duration // between looks at what to do, beside every change
 }
 
@@ -160,9 +163,9 @@ func DefaultConfig() Config {
 			SuspectAfter: 500 * time.Millisecond, ProbeInterval: 50 * time.Millisecond, ProbeTimeout: 500 * time.Millisecond,
 			Refusals: 2, RefusedFor: 3 * time.Millisecond, DownAfter: 2 * time.Second, ReportLate: time.Second, NoReportAfter: 10 * time.Second, NoAnswerAfter: 5 * time.Second,
 			SteadyFor: 10 * time.Second, QuickDownAfter: 800 * time.Millisecond, QuickProbeTimeout: 150 * time.Millisecond,
-			StartGrace: 5 * time.Second, DeadAfter: 3 * time.Second, DeadAnyway: 15 * time.Second, ReplaceAfter: 30 * time.Second,
+			StartGrace: 5 * time.Second, DeadAfter: 3 * time.Second, DeadAnyway: 15 * time.Second, AbsentAfter: 30 * time.Second, ReplaceAfter: 10 * time.Minute,
 		},
-		Moves: MoveConfig{CopiesPerNode: 1, QuickCopies: 8, QuickCopy: time.Second, Handovers: 2, HandoverLimit: 10 * time.Second, Interval: 250 * time.Millisecond},
+		Moves: MoveConfig{CopiesPerNode: 1, QuickCopies: 32, QuickCopy: time.Second, Handovers: 64, HandoverLimit: 10 * time.Second, Interval: 250 * time.Millisecond},
 	}
 }
 
@@ -205,6 +208,7 @@ func (c *Config) Validate() error {
 	bad(d.ProbeInterval <= 0 || d.ProbeTimeout <= 0 || d.Refusals < 1, "detection: a probe's setting is 0")
 	bad(d.QuickProbeTimeout <= 0 || d.QuickDownAfter < d.SuspectAfter, "detection: quick probes need a timeout, and suspect <= quick down")
 	bad(d.DownAfter < d.SuspectAfter || min(d.NoReportAfter, d.NoAnswerAfter) < d.DownAfter || d.DeadAnyway < d.DeadAfter, "detection: suspect <= down <= no report and no answer, dead <= dead anyway")
+	bad(d.ReplaceAfter < d.AbsentAfter, "detection: absent <= replace")
 	bad(m.CopiesPerNode < 1 || m.QuickCopies < m.CopiesPerNode || m.QuickCopy <= 0 || m.Handovers < 1 || m.HandoverLimit <= 0 || m.Interval <= 0, "moves: a limit is 0")
 	return errors.Join(errs...)
 }

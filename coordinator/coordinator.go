@@ -46,7 +46,6 @@ type Load struct {
 	Progress       []Progress        // of the learners that this node feeds or is
 	Held           []Held            // replicas here that keep what their primary's log lacks
 	Refusing       []ids.PartitionID // led here, and without enough replicas to take appends
-	Unreached      []ids.NodeID      // members that this node hasn't reached for some seconds
 	DiskShort      bool              // the disk is nearly full: others should lead the partitions that this node leads
 	Detail         []byte            // the node's own, for Overview; up to 1 MiB
 	Appended       map[uint64]uint64 // bytes a second, by role, of those that may append only so many
@@ -54,6 +53,16 @@ type Load struct {
 	Needs *internalv1.ReplicaNeeds // the replicas whose view state this node needs; no newer than Progress
 
 	Latencies []*internalv1.FollowerLatency // of the followers of the partitions that this node leads
+
+	Vitals
+}
+
+// Vitals are the measurements of a node's machine and links; see NodeReport.
+type Vitals struct {
+	Unreached []string
+	Loss      map[string]float32
+	Disk      *internalv1.DiskSpace
+	CPU       float32
 }
 
 // Held is a replica that has stopped, since its primary's log lacks what is acknowledged here.

@@ -18,10 +18,8 @@ import (
 
 // Bounds of the leader's work.
 const (
-	logEndsTimeout = 500 * time.Millisecond
-	logEndsAtOnce  = 32
-	raftLag        = 256 // entries that a member may be behind to be given a vote
-	stepsAtOnce    = 64  // partitions changed in one entry
+	raftLag     = 256 // entries that a member may be behind to be given a vote
+	stepsAtOnce = 256 // partitions changed in one entry
 )
 
 // dutyLoop looks after the members and the partitions: at once when something changed, and periodically.
@@ -59,7 +57,7 @@ func (l *leadership) dutyLoop() {
 			wait = min(wait, l.tracker.untilSuspect(members, now))
 			l.mu.Unlock()
 		}
-		for _, duty := range []func() error{l.yield, l.memberStates, l.failOver, l.bypassLagging, l.raftServers, l.movePartitions, l.orphanedTables, l.orphanedLocks, l.finishUpgrade} {
+		for _, duty := range []func() error{l.yield, l.memberStates, l.failOver, l.bypassLagging, l.raftServers, l.addPartitions, l.movePartitions, l.orphanedTables, l.orphanedLocks, l.finishUpgrade} {
 			if err := duty(); err != nil && l.ctx.Err() == nil && l.c.repeats.pass(err.Error(), time.Now()) {
 				l.c.log.Info("a leader operation failed; retrying", "error", err)
 			}
@@ -81,6 +79,7 @@ func (l *leadership) watchMembers(probes *sync.WaitGroup) bool {
 	l.tracker.forgetRemoved(st)
 	probe := l.tracker.probes(members, now)
 	fell := l.tracker.judge(members, now)
+	l.tracker.assess(st, l.c.id.node, now)
 	l.silent = slices.ContainsFunc(members, func(id ids.NodeID) bool { return l.tracker.silent(l.tracker.life(id), now) })
 	doubt := l.tracker.doubted(members, now)
 	l.mu.Unlock()
@@ -159,51 +158,6 @@ func (l *leadership) probe(id ids.NodeID, timeout time.Duration) probeOutcome {
 	return probeSilent
 }
 
-// outlook gathers what is known of the members.
-func (l *leadership) outlook() *outlook {
-	now, st := time.Now(), l.c.State()
-	o := &outlook{
-		now: now, down: map[string]bool{}, silent: map[string]bool{}, gone: map[string]bool{}, stopping: map[string]bool{},
-		progress: map[progressKey]*internalv1.ReplicaProgress{}, held: map[progressKey]*internalv1.HeldReplica{},
-		refusing: map[progressKey]bool{}, short: map[string]bool{}, unsteady: map[string]bool{}, shut: map[string]bool{}, unheard: map[string]bool{},
-	}
-	self := string(l.c.id.node)
-	o.stopping[self] = l.c.stopping.Load()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	o.slow, o.lagging = l.slowNodes(now), l.tracker.laggingNodes(now)
-	o.severed = l.severedPairs(st, now)
-	l.apart = apartOf(o.severed, l.apart, self)
-	o.apart, o.needs = l.apart, l.replicaNeeds(st)
-	for _, m := range st.Members {
-		life := l.tracker.lives[ids.NodeID(m.Id)]
-		o.unheard[m.Id] = life == nil || life.report == nil
-	}
-	for id, life := range l.tracker.lives {
-		if string(id) != self {
-			d := l.tracker.downFor(id, now)
-			o.down[string(id)], o.gone[string(id)] = d > 0, d >= l.c.cfg.Detection.ReplaceAfter
-			o.silent[string(id)] = d > 0 || l.tracker.silent(life, now)
-			o.shut[string(id)] = d > 0 && l.tracker.unreachable(life, now)
-			o.stopping[string(id)], o.unsteady[string(id)] = life.stopping, life.steady.unsteady(now)
-		}
-		for _, p := range life.report.GetProgress() {
-			if o.down[string(id)] && int(p.Partition) < len(st.Partitions) && st.Partitions[p.Partition].Primary != string(id) {
-				continue // another primary tells it by now
-			}
-			o.progress[progressKey{p.Partition, p.Node}] = p
-		}
-		for _, h := range life.report.GetHeld() {
-			o.held[progressKey{h.Partition, string(id)}] = h
-		}
-		o.short[string(id)] = life.report.GetDiskShort()
-		for _, p := range life.report.GetRefusing() {
-			o.refusing[progressKey{p, string(id)}] = true
-		}
-	}
-	return o
-}
-
 // memberStates brings the members' recorded states up to date.
 func (l *leadership) memberStates() error {
 	st, now := l.c.State(), time.Now()
@@ -251,121 +205,6 @@ func (l *leadership) nextState(st *internalv1.ClusterState, m *internalv1.Member
 	return 0, false
 }
 
-// failOver gives partitions whose primary is down, or so slow that a handover would take its time too, to the live in-sync member with the longest log, of those that have the
-// views' state if any is known to. Every in-sync member has all that was acknowledged, and the old primary, should it live, can commit nothing without the new one. Of other
-// partitions it takes who is down out of the in-sync set: commits would wait for them until their primaries lose patience.
-func (l *leadership) failOver() error {
-	st, o := l.c.State(), l.outlook()
-	var lost []*internalv1.PartitionConfig
-	var changes []*internalv1.PartitionChange
-	for _, p := range st.Partitions {
-		if o.down[p.Primary] || o.slow[p.Primary] && fitWithout(st, p, o) {
-			lost = append(lost, p)
-		} else if next := withoutDown(st, p, o); next != nil {
-			changes = append(changes, &internalv1.PartitionChange{Config: next, ExpectedEpoch: p.Epoch})
-		}
-	}
-	if len(lost)+len(changes) == 0 {
-		return nil
-	}
-	next := make([]*internalv1.PartitionConfig, len(lost))
-	// Each asks the replicas how long their logs are; all partitions of a node are lost at once.
-	slots := make(chan struct{}, logEndsAtOnce)
-	var wg sync.WaitGroup
-	for i, p := range lost {
-		slots <- struct{}{}
-		wg.Go(func() {
-			next[i] = l.successor(p, o)
-			<-slots
-		})
-	}
-	wg.Wait()
-	for i, p := range lost {
-		if next[i] == nil {
-			continue
-		}
-		l.c.log.Info("a partition is failing over", "partition", p.Id, "epoch", p.Epoch+1, "from", l.name(p.Primary), "to", l.name(next[i].Primary))
-		changes = append(changes, &internalv1.PartitionChange{Config: next[i], ExpectedEpoch: p.Epoch, Failover: true})
-	}
-	return l.change(changes)
-}
-
-// fitWithout tells whether enough in-sync members are left without a partition's primary to take appends, and one of them to lead.
-func fitWithout(st *internalv1.ClusterState, p *internalv1.PartitionConfig, o *outlook) bool {
-	live := slices.DeleteFunc(without(p.InSync, p.Primary), func(id string) bool { return !o.serves(id) })
-	return len(live) >= catalog.MinInSync(st.Replicas, len(p.Replicas)) && slices.ContainsFunc(live, func(id string) bool { return !o.unfit(id) })
-}
-
-// withoutDown returns the configuration without the in-sync members that are down; nil when there are none, or too few would
-// be left.
-func withoutDown(st *internalv1.ClusterState, p *internalv1.PartitionConfig, o *outlook) *internalv1.PartitionConfig {
-	live := slices.DeleteFunc(slices.Clone(p.InSync), func(id string) bool { return o.down[id] })
-	if len(live) == len(p.InSync) || len(live) < catalog.MinInSync(st.Replicas, len(p.Replicas)) {
-		return nil
-	}
-	next := catalog.ClonePartition(p)
-	next.InSync = live
-	if o.down[next.HandoverTo] {
-		next.HandoverTo = ""
-	}
-	return next
-}
-
-// successor returns the configuration without the primary, which is down or slow; nil when no other in-sync member is left.
-func (l *leadership) successor(p *internalv1.PartitionConfig, o *outlook) *internalv1.PartitionConfig {
-	ctx, cancel := context.WithTimeout(l.ctx, logEndsTimeout)
-	defer cancel()
-	next := catalog.ClonePartition(p)
-	next.InSync, next.Primary, next.HandoverTo = nil, "", ""
-	var longest uint64
-	lacks := false // the state of a view, which would be computed again from what retention has left of the logs
-	for _, id := range p.InSync {
-		if o.down[id] || id == p.Primary {
-			continue
-		}
-		next.InSync = append(next.InSync, id)
-		var end uint64
-		if l.c.cfg.LogEnds != nil {
-			var err error
-			if end, err = l.c.cfg.LogEnds(ctx, ids.NodeID(id), ids.PartitionID(p.Id)); err != nil {
-				l.c.log.Info("an in-sync replica did not report the length of its log", "partition", p.Id, "node", l.name(id), "error", err)
-				continue
-			}
-		}
-		behind := o.progress[progressKey{p.Id, id}].GetViewsBehind()
-		if next.Primary == "" || lacks && !behind || lacks == behind && end > longest {
-			next.Primary, longest, lacks = id, end, behind
-		}
-	}
-	if next.Primary == "" {
-		return nil
-	}
-	return next
-}
-
-// replaceDamaged finds a new primary where the one that there is asks to be taken out of the in-sync set: its own copy is
-// damaged. The others take over as if it were down.
-func (l *leadership) replaceDamaged(changes []*internalv1.PartitionChange) error {
-	st := l.c.State()
-	for _, ch := range changes {
-		c := ch.Config
-		if c == nil || int(c.Id) >= len(st.Partitions) || len(c.InSync) == 0 || slices.Contains(c.InSync, c.Primary) ||
-			st.Partitions[c.Id].Primary != c.Primary {
-			continue
-		}
-		o := l.outlook()
-		o.down[c.Primary] = true
-		next := l.successor(st.Partitions[c.Id], o)
-		if next == nil {
-			return fault.New(fault.Unavailable, "partition %d: the replica on node %s is damaged, and no other in-sync replica is available to take over",
-				c.Id, l.name(c.Primary)).WithReason(catalog.ReasonLastInSync)
-		}
-		l.c.log.Warn("a partition's primary replica is damaged or has restarted with a shorter log; another replica is taking over", "partition", c.Id, "from", l.name(c.Primary), "to", l.name(next.Primary))
-		ch.Config, ch.Failover = next, true
-	}
-	return nil
-}
-
 // change commits changes of partitions, some at a time. One that is refused is planned anew from the next state.
 func (l *leadership) change(changes []*internalv1.PartitionChange) error {
 	for some := range slices.Chunk(changes, stepsAtOnce) {
@@ -382,7 +221,7 @@ func (l *leadership) change(changes []*internalv1.PartitionChange) error {
 
 // movePartitions takes the next steps towards the ring's assignment.
 func (l *leadership) movePartitions() error {
-	o := l.outlook()
+	o := l.observe()
 	l.mu.Lock()
 	changes := l.planner.plan(l.c.State(), o)
 	l.rates.forget(o.now)
@@ -406,7 +245,7 @@ func (l *leadership) raftServers() error {
 		life := l.tracker.life(ids.NodeID(id))
 		return life.report != nil && !life.broken && life.report.RaftIndex+raftLag >= last
 	}
-	ch, ok := nextServerChange(l.c.State(), f.Configuration().Servers, string(l.c.id.node), l.outlook(), caughtUp)
+	ch, ok := nextServerChange(l.c.State(), f.Configuration().Servers, string(l.c.id.node), l.observe(), caughtUp)
 	if !ok {
 		return nil
 	}

@@ -16,15 +16,44 @@ func (c *Coordinator) Grow(ctx context.Context, partitions uint32) error {
 	return err
 }
 
+// The leader adds partitions when there are fewer than minPartitionsPerNode, because the load then divides unevenly. It doubles them until there are
+// partitionsPerNode, so that growth is rare.
+const minPartitionsPerNode, partitionsPerNode = 2, 4
+
+// grownCount returns the number of partitions that a cluster should have for its nodes.
+func grownCount(partitions, nodes int) int {
+	if partitions >= minPartitionsPerNode*nodes {
+		return partitions
+	}
+	for partitions < partitionsPerNode*nodes && 2*partitions <= catalog.MaxPartitions {
+		partitions *= 2
+	}
+	return partitions
+}
+
+// addPartitions is the duty to add partitions as nodes join.
+func (l *leadership) addPartitions() error {
+	st := l.c.State()
+	count := grownCount(len(st.Partitions), countFunc(st.Members, func(m *internalv1.Member) bool { return m.State == alive }))
+	if !st.AddsPartitions || count == len(st.Partitions) {
+		return nil
+	}
+	if _, err := l.propose(l.ctx, &internalv1.Command{Op: &internalv1.Command_GrowCluster{GrowCluster: &internalv1.GrowCluster{Partitions: uint32(count)}}}); err != nil {
+		return err
+	}
+	l.c.log.Info("added partitions for the nodes that have joined", "from", len(st.Partitions), "to", count)
+	return nil
+}
+
 // placeGrowth returns the command with the configurations of the new partitions.
 func (l *leadership) placeGrowth(cmd *internalv1.Command, partitions uint32) *internalv1.Command {
-	grow := l.planner.growth(l.c.State(), l.outlook(), partitions)
+	grow := l.planner.growth(l.c.State(), l.observe(), partitions)
 	return &internalv1.Command{By: cmd.By, Origin: cmd.Origin, Op: &internalv1.Command_GrowCluster{GrowCluster: grow}}
 }
 
 // growth places new partitions where the ring wants them, so that nothing has to move afterwards. It leaves out the members that do not serve,
 // because all replicas start in sync and a commit would wait for them. The applier rejects an invalid count.
-func (p *planner) growth(st *internalv1.ClusterState, o *outlook, partitions uint32) *internalv1.GrowCluster {
+func (p *planner) growth(st *internalv1.ClusterState, o *observations, partitions uint32) *internalv1.GrowCluster {
 	grow := &internalv1.GrowCluster{Partitions: partitions}
 	if catalog.CheckGrowth(st, int(partitions)) != nil {
 		return grow

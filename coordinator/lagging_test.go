@@ -8,6 +8,16 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
+// laggingNodes applies the current reports, and returns the members that are bypassed.
+func laggingNodes(tr *tracker, now time.Time) map[string]bool {
+	tr.assess(&internalv1.ClusterState{}, "a", now)
+	lagging := map[string]bool{}
+	for _, id := range penalized(tr, reasonLagging) {
+		lagging[string(id)] = true
+	}
+	return lagging
+}
+
 func TestLagging(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	tr := newTracker(DefaultConfig().Detection, now, now)
@@ -24,7 +34,7 @@ func TestLagging(t *testing.T) {
 				}
 			}
 			tr.life("a").report = report
-			if lagging := tr.laggingNodes(now); lagging["b"] {
+			if lagging := laggingNodes(tr, now); lagging["b"] {
 				t.Fatal("the healthy follower lags")
 			} else if lagging["c"] {
 				lagged++
@@ -64,9 +74,9 @@ func TestReportOfARemovedMemberIsForgotten(t *testing.T) {
 		tr.forgetRemoved(&internalv1.ClusterState{Members: []*internalv1.Member{{Id: "a", State: state}}})
 		for range 100 {
 			now = now.Add(time.Second)
-			tr.laggingNodes(now)
+			laggingNodes(tr, now)
 		}
-		if lags := tr.laggingNodes(now)["b"]; lags != (state == alive) {
+		if lags := laggingNodes(tr, now)["b"]; lags != (state == alive) {
 			t.Errorf("the primary is %v, and its follower lags: %v", state, lags)
 		}
 	}
@@ -118,7 +128,7 @@ func TestDelaysAreOnlyNamed(t *testing.T) {
 		tr.life("a").report, tr.life("b").report = c.a, c.b
 		for range 20 {
 			now = now.Add(time.Second)
-			if tr.noteDelays(now); len(tr.laggingNodes(now)) > 0 {
+			if len(laggingNodes(tr, now)) > 0 {
 				t.Fatalf("%s: a node is bypassed", name)
 			}
 		}

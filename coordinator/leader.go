@@ -27,6 +27,7 @@ type leadership struct {
 	beat  chan struct{} // of capacity 1: a tick may be due
 	room  chan struct{} // of capacity 1: the ceiling of ticks is to be raised
 	hurry chan struct{} // of capacity 1: followers should learn of the last commit now
+	own   chan struct{} // of capacity 1: this node's own report is due
 
 	mu      sync.Mutex
 	clock   steadyClock
@@ -35,13 +36,10 @@ type leadership struct {
 	streams map[ids.NodeID]*attached
 	loads   map[ids.NodeID]nodeLoad
 	newest  tickMark
-	looked  time.Time             // when the duties were last looked after
-	silent  bool                  // some member was then
-	severed map[severed]time.Time // since when
-	yielded time.Time             // see yield
-	apart   map[string]bool       // members that lead nothing, as others don't reach them; replaced, never changed
+	looked  time.Time // when the duties were last looked after
+	silent  bool      // some member was then
+	yielded time.Time // see yield
 	rates   copyRates
-	slow    map[ids.NodeID]*slowness
 	ticked  *internalv1.ClusterState // as of the last tick
 
 	planner    planner    // used by the goroutine of duties only, but for moves
@@ -120,10 +118,11 @@ func (c *Coordinator) rule(ctx context.Context) {
 	l := &leadership{
 		c: c, term: c.raft.CurrentTerm(), ctx: ctx,
 		kick: make(chan struct{}, 1), beat: make(chan struct{}, 1), room: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
+		own:     make(chan struct{}, 1),
 		clock:   startClock(now, newest, heard),
 		oracle:  newOracle(c.cfg.Ticks, ids.Tick(c.State().TickCeiling), now),
 		tracker: newTracker(c.cfg.Detection, now, c.began),
-		streams: map[ids.NodeID]*attached{}, loads: map[ids.NodeID]nodeLoad{}, rates: copyRates{}, slow: map[ids.NodeID]*slowness{},
+		streams: map[ids.NodeID]*attached{}, loads: map[ids.NodeID]nodeLoad{}, rates: copyRates{},
 	}
 	l.planner, l.heartbeats.every = newPlanner(c.cfg.Moves, c.assign), c.cfg.Raft.Rest
 	l.planner.logVerified = l.logVerified
@@ -137,7 +136,7 @@ func (c *Coordinator) rule(ctx context.Context) {
 	c.lead.Store(l)
 	c.log.Info("this node is now the cluster's leader", "term", l.term)
 	signal(c.leader)
-	for _, loop := range []func(){l.tickLoop, l.reserveLoop, l.dutyLoop, l.hurryLoop} {
+	for _, loop := range []func(){l.tickLoop, l.reportLoop, l.reserveLoop, l.dutyLoop, l.hurryLoop} {
 		l.wg.Go(loop)
 	}
 	<-ctx.Done()
@@ -184,7 +183,7 @@ func (c *Coordinator) firstCommand(ctx context.Context) error {
 	}
 	cmd := &internalv1.Command{Op: &internalv1.Command_Bootstrap{Bootstrap: &internalv1.Bootstrap{
 		ClusterId: c.id.cluster, PartitionCount: uint32(c.cfg.Partitions), Replicas: uint32(c.cfg.Replicas),
-		Member: c.self(c.gossip.Load().addr), Access: c.cfg.Access,
+		Member: c.self(c.gossip.Load().addr), Access: c.cfg.Access, AddsPartitions: c.cfg.AddsPartitions,
 	}}}
 	_, err := c.commit(ctx, stamp(cmd))
 	c.made.Store(err == nil)
@@ -251,7 +250,7 @@ func (l *leadership) checkJoins(changes []*internalv1.PartitionChange) error {
 		if ch.Config == nil || int(ch.Config.Id) >= len(st.Partitions) {
 			continue // the applier says so
 		}
-		l.noteFaltering(st.Partitions[ch.Config.Id], ch, now)
+		l.tracker.noteRemovals(st.Partitions[ch.Config.Id], ch, now)
 		for _, id := range ch.Config.InSync {
 			if slices.Contains(st.Partitions[ch.Config.Id].InSync, id) {
 				continue
@@ -265,11 +264,11 @@ func (l *leadership) checkJoins(changes []*internalv1.PartitionChange) error {
 				return fault.New(fault.Conflict, "partition %d: node %s is unavailable, so it cannot join the in-sync set", ch.Config.Id, catalog.OneLine(id)).
 					WithReason(catalog.ReasonNotInSync).WithRetryAfter(retryStep)
 			}
-			if life.lag.lagging && l.tracker.mayBypass(st, st.Partitions[ch.Config.Id], id) {
+			if life.bypassed() && l.tracker.mayBypass(st, st.Partitions[ch.Config.Id], id) {
 				return fault.New(fault.Conflict, "partition %d: %s is slow, and must keep up for a while before it rejoins the in-sync set", ch.Config.Id, l.name(id)).
 					WithReason(catalog.ReasonNotInSync).WithRetryAfter(retryStep)
 			}
-			if life.steady.unsteady(now) && l.mayWait(st, st.Partitions[ch.Config.Id]) {
+			if life.quarantined(now) && l.tracker.hasQuorum(st, st.Partitions[ch.Config.Id]) {
 				return fault.New(fault.Conflict, "partition %d: %s has been unstable, and must be stable for a while before it rejoins the in-sync set", ch.Config.Id, l.name(id)).
 					WithReason(catalog.ReasonNotInSync).WithRetryAfter(retryStep)
 			}

@@ -21,6 +21,11 @@ type tracker struct {
 	// grace ends when members not seen yet may be judged.
 	grace time.Time
 	lives map[ids.NodeID]*life
+
+	// observeLinks replaces these maps, and nothing modifies them.
+	failing map[link]time.Time // the links that a member reports as broken, and since when
+	cut     map[link]bool      // those that have been failing for NoAnswerAfter
+	apart   map[string]bool    // the members that are blamed for them
 }
 
 type life struct {
@@ -45,10 +50,15 @@ type life struct {
 	condemned  time.Time // being removed although it lives: until then no sign of life counts
 	report     *internalv1.NodeReport
 	fellSilent bool // it is down because it didn't answer, not because its process was gone
-	steady     steadiness
-	lag        lag
-	soleLag    lag // as the only follower
-	stutter    lag // as a primary
+
+	faltered    time.Time // see falter
+	slowCommits evidence
+	loss        evidence
+	lag         evidence
+	soleLag     evidence // as the only follower
+	stutter     evidence // as a primary
+	penalty     penalty
+	relief      relief
 }
 
 // probeOutcome is what a probe found.
@@ -104,7 +114,8 @@ func (t *tracker) gone(id ids.NodeID, now time.Time) {
 func (t *tracker) reportedBy(id ids.NodeID, r *internalv1.NodeReport, now time.Time) {
 	l := t.life(id)
 	if l.report.GetIncarnation() != r.Incarnation {
-		l.fellSilent, l.steady, l.lag = false, steadiness{}, lag{}
+		// A restart is the usual remedy, so the new process is not held to the old one's record.
+		l.fellSilent, l.faltered, l.lag, l.loss, l.penalty = false, time.Time{}, evidence{}, evidence{}, penalty{}
 	}
 	if now.Sub(l.reported) >= t.cfg.DownAfter {
 		l.since = now
@@ -170,7 +181,10 @@ func (t *tracker) alive(l *life, now time.Time) {
 		return
 	}
 	if l.down && l.fellSilent {
-		l.steady.faltered = now // a pause counts from its return
+		// A penalty counts from the member's return.
+		if l.faltered = now; l.penalty.reason == reasonUnsteady {
+			l.penalty.until = now.Add(l.penalty.length)
+		}
 	}
 	l.down, l.downSince, l.fellSilent = false, time.Time{}, false
 }
@@ -289,7 +303,7 @@ func (t *tracker) judge(members []ids.NodeID, now time.Time) (fell []ids.NodeID)
 		if refused || hung || sick || unreachable {
 			l.down, l.downSince, l.fellSilent = true, now, !refused
 			if l.fellSilent {
-				l.steady.falter(now)
+				l.falter(now)
 			}
 			fell = append(fell, id)
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -31,6 +30,16 @@ const (
 // without returns a copy of the member IDs that lacks id.
 func without(members []string, id string) []string {
 	return slices.DeleteFunc(slices.Clone(members), func(m string) bool { return m == id })
+}
+
+// countFunc returns the number of elements for which f is true.
+func countFunc[E any](list []E, f func(E) bool) (n int) {
+	for _, e := range list {
+		if f(e) {
+			n++
+		}
+	}
+	return n
 }
 
 // checkRegistration keeps a second node from taking the name of one that lives, and lets it have the name of one that
@@ -133,7 +142,7 @@ func (l *leadership) removeMember(ctx context.Context, nameOrID string, force bo
 		l.mu.Unlock()
 		signal(l.kick)
 	}
-	loss, err := checkViewLoss(st, l.outlook(), m, force)
+	loss, err := checkViewLoss(st, l.observe(), m, force)
 	if err != nil {
 		return nil, err
 	}
@@ -152,14 +161,14 @@ func (l *leadership) decidesWithout(m *internalv1.Member) error {
 	if err := f.Error(); err != nil {
 		return err
 	}
-	o, self := l.outlook(), string(l.c.id.node)
+	o, self := l.observe(), string(l.c.id.node)
 	servers := f.Configuration().Servers
 	if majorityWithout(servers, m.Id, self, o) {
 		return nil
 	}
 	var missing []string
 	for _, s := range servers {
-		if id := string(s.ID); s.Suffrage == raft.Voter && id != m.Id && id != self && o.silent[id] {
+		if id := string(s.ID); s.Suffrage == raft.Voter && id != m.Id && id != self && (o.members[id].state == stateSuspect || o.down(id)) {
 			missing = append(missing, l.name(id))
 		}
 	}
@@ -169,114 +178,4 @@ func (l *leadership) decidesWithout(m *internalv1.Member) error {
 	}
 	return fault.New(fault.Conflict, "node %q cannot be removed while %s is unreachable, because the cluster would lose its quorum; restart or remove the unreachable nodes first",
 		m.Name, strings.Join(missing, ", ")).WithReason(catalog.ReasonMemberState)
-}
-
-// overview is what only the leader knows.
-func (l *leadership) overview() *internalv1.ClusterOverview {
-	st, o := l.c.State(), l.outlook()
-	out := &internalv1.ClusterOverview{Leader: string(l.c.id.node), Index: st.Index}
-	out.Notices = append(notices(st, o), l.heldNotices(st, o)...)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if text := l.stateNotice(st, o); text != "" {
-		out.Notices = append(out.Notices, text)
-	}
-	out.Tick = uint64(l.newest.tick)
-	out.Moves = l.planner.moves(st, o)
-	for _, m := range out.Moves {
-		m.BytesPerSecond = l.rates.of(progressKey{m.Partition, m.To}, o.now)
-	}
-	for _, m := range st.Members {
-		ms := &internalv1.MemberStatus{Id: m.Id, State: m.State, Lagging: o.lagging[m.Id]}
-		if m.State != removed {
-			life := l.tracker.life(ids.NodeID(m.Id))
-			ms.Report, ms.Slow = life.report, o.slow[m.Id] || o.unsteady[m.Id] && !o.down[m.Id]
-			if ms.Delay = l.tracker.delayOf(ids.NodeID(m.Id)); ms.Delay != "" {
-				out.Notices = append(out.Notices, fmt.Sprintf("%s is slow: %s; check its CPU limit, disk and network, or drain it", m.Name, ms.Delay))
-			}
-			for p := range o.severed {
-				switch {
-				case !o.apart[m.Id]:
-				case p[0] == m.Id:
-					ms.Apart = append(ms.Apart, p[1])
-				case p[1] == m.Id:
-					ms.Apart = append(ms.Apart, p[0])
-				}
-			}
-			if m.Id != out.Leader {
-				if s := l.tracker.state(m, o.now); s != dead || m.State == dead {
-					ms.State = s
-				} else {
-					ms.State = suspect // until the log has it: what asks for a dead member is refused before
-				}
-				ms.SilentUs = uint64(max(o.now.Sub(life.sign), 0).Microseconds())
-			}
-		}
-		out.Members = append(out.Members, ms)
-	}
-	return out
-}
-
-// notices tells users what is not as configured.
-func notices(st *internalv1.ClusterState, o *outlook) []string {
-	var out []string
-	serving := 0
-	var missing []string
-	for _, m := range st.Members {
-		switch m.State {
-		case alive:
-			serving++
-		case dead:
-			missing = append(missing, m.Name)
-		}
-	}
-	switch n := int(st.Replicas); {
-	case serving >= n || serving == 0:
-	case len(missing) > 0:
-		slices.Sort(missing)
-		out = append(out, fmt.Sprintf("only %d of %d replicas are available without %s: start the missing nodes, or check their network; if a node "+
-			"is permanently lost, remove it (millrace cluster remove NODE) and add another", serving, n, strings.Join(missing, ", ")))
-	default:
-		out = append(out, fmt.Sprintf("only %d of %d replicas are kept, one on each serving node; add nodes to reach the replication factor", serving, n))
-	}
-	for _, m := range st.Members {
-		if o.shut[m.Id] && m.State != removed {
-			out = append(out, fmt.Sprintf("%s is running, but the leader cannot reach it at %s, so it counts as down; check its firewall", m.Name, m.Grpc))
-		}
-	}
-	for _, p := range slices.SortedFunc(maps.Keys(o.severed), func(x, y severed) int { return slices.Compare(x[:], y[:]) }) {
-		_, a := catalog.FindMember(st, p[0])
-		_, b := catalog.FindMember(st, p[1])
-		if o.apart[p[0]] {
-			a, b = b, a
-		}
-		out = append(out, fmt.Sprintf("%s and %s are running but cannot reach each other, so %s has no primaries for now; check the network and the firewalls between them", a.GetName(), b.GetName(), b.GetName()))
-	}
-	for _, m := range st.Members {
-		if o.short[m.Id] && m.State != removed {
-			out = append(out, fmt.Sprintf("the disk of %s is nearly full: it rejects appends, and its primaries move to other nodes where possible; free disk space on it", m.Name))
-		}
-	}
-	for _, m := range st.Members {
-		if o.slow[m.Id] && m.State != removed {
-			out = append(out, fmt.Sprintf("%s is slow: it takes seconds for work that other nodes do in milliseconds, so its primaries have moved to other nodes; check its disk and network", m.Name))
-		} else if o.lagging[m.Id] && m.State != removed {
-			out = append(out, fmt.Sprintf("%s is slow: it acknowledges writes much later than the other replicas, so commits bypass it where a majority remains; check its CPU limit, disk and network", m.Name))
-		}
-	}
-	for _, m := range st.Members {
-		if o.unsteady[m.Id] && !o.down[m.Id] && m.State != removed {
-			out = append(out, fmt.Sprintf("%s has been unstable since it came back, so other nodes replace it as primary and in-sync replica where possible until it is stable; check its load and network", m.Name))
-		}
-	}
-	short := 0
-	for _, p := range st.Partitions {
-		if p.Primary == "" || o.down[p.Primary] || o.refusing[progressKey{p.Id, p.Primary}] {
-			short++
-		}
-	}
-	if short > 0 {
-		out = append(out, fmt.Sprintf("%d of %d partitions reject appends: their in-sync replicas are unreachable, or too few are left", short, len(st.Partitions)))
-	}
-	return out
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // stateNotice tells how far the copies of views' state are that replicas still lack; "" when none does.
-func (l *leadership) stateNotice(st *internalv1.ClusterState, o *outlook) string {
+func (l *leadership) stateNotice(st *internalv1.ClusterState, o *observations) string {
 	var replicas int
 	var done, total, rate uint64
 	outcome := "a replica that takes over earlier fetches or recomputes the missing state"
@@ -17,7 +17,7 @@ func (l *leadership) stateNotice(st *internalv1.ClusterState, o *outlook) string
 		if !p.ViewsBehind || int(key.partition) >= len(st.Partitions) || !slices.Contains(st.Partitions[key.partition].Replicas, key.node) {
 			continue // it has all, or a primary of before tells of a replica that is gone
 		}
-		if o.down[key.node] {
+		if o.down(key.node) {
 			continue // nothing is on its way there, and what was measured says nothing
 		}
 		replicas++

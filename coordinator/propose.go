@@ -67,7 +67,8 @@ func repeatable(cmd *internalv1.Command) bool {
 	case *internalv1.Command_RegisterMember, *internalv1.Command_SetMemberState, *internalv1.Command_RemoveMember, *internalv1.Command_SetPartition,
 		*internalv1.Command_RestartView, *internalv1.Command_SwapView, *internalv1.Command_DropReplaced, *internalv1.Command_ForcePartition,
 		*internalv1.Command_AlterAlert, *internalv1.Command_ChangeLocks, *internalv1.Command_RecordSwap, *internalv1.Command_GrowCluster,
-		*internalv1.Command_StartJob, *internalv1.Command_UpdateJob, *internalv1.Command_AlterQueue, *internalv1.Command_UpdateErasure, *internalv1.Command_AdoptObjects:
+		*internalv1.Command_StartJob, *internalv1.Command_UpdateJob, *internalv1.Command_AlterQueue, *internalv1.Command_UpdateErasure, *internalv1.Command_AdoptObjects,
+		*internalv1.Command_SetMaintenance:
 		return true
 	case *internalv1.Command_AlterTopic:
 		return len(op.AlterTopic.Set)+len(op.AlterTopic.Unset) == 0 // it only adds partitions

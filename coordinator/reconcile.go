@@ -13,42 +13,8 @@ import (
 	"github.com/millrace/millrace/ring"
 )
 
-// outlook is what the leader knows of the members as it plans.
-type outlook struct {
-	now      time.Time
-	down     map[string]bool // its partitions fail over
-	silent   map[string]bool // it has been probed since just now, or is down
-	unheard  map[string]bool // it has not reported to this leader, which may be too new to have noticed a failure
-	shut     map[string]bool // down, as nobody can reach it, although it reports
-	gone     map[string]bool // down for so long that its replicas go to others
-	stopping map[string]bool // about to stop: no primary, and out of the in-sync sets
-	short    map[string]bool // of disk: it takes no appends, so others lead where they can
-	slow     map[string]bool // its partitions take far longer than others': the same
-	lagging  map[string]bool // it delays commits as a follower: the same
-	apart    map[string]bool // it doesn't reach others that the leader reaches: the same
-	severed  map[severed]bool
-	unsteady map[string]bool // it has faltered again and again since it came back: the same
-	progress map[progressKey]*internalv1.ReplicaProgress
-	held     map[progressKey]*internalv1.HeldReplica
-	refusing map[progressKey]bool // by partition and primary: it takes no appends, for want of replicas
-	// needs has each member's last report on view state: with index 0 before the first, and nil if its release does not report that.
-	needs map[string]*internalv1.ReplicaNeeds
-}
-
-type progressKey struct {
-	partition uint32
-	node      string
-}
-
-func (o *outlook) serves(id string) bool { return !o.down[id] && !o.stopping[id] }
-
-// unfit tells that others should lead where they can.
-func (o *outlook) unfit(id string) bool {
-	return o.short[id] || o.slow[id] || o.lagging[id] || o.apart[id] || o.unsteady[id]
-}
-
-// planner moves partitions towards what the ring assigns, in small steps: add a learner, wait until the primary takes it
-// into the in-sync set, hand over, remove. It decides from the state and the outlook alone; each step is a
+// planner moves partitions towards their placement, in small steps: add a learner, wait until the primary takes it
+// into the in-sync set, hand over, remove. It decides from the state and the observations alone; each step is a
 // compare-and-set, so a plan made from an old state does no harm.
 type planner struct {
 	cfg    MoveConfig
@@ -56,26 +22,28 @@ type planner struct {
 	// logVerified is leadership.logVerified, or nil.
 	logVerified func(*internalv1.PartitionConfig) bool
 
-	key       string // of what desired was computed from
-	desired   [][]string
+	key       string               // the members and counts from which assigned was computed
+	assigned  [][]string           // by the ring
 	handovers map[uint32]time.Time // when those under way were first seen
 	copies    map[progressKey]time.Time
 	awaited   map[progressKey]uint64 // replicas that get the state of views before they become the primary, with the Raft index at which the wait began
 	haste     map[string]int         // by node: how many copies it may make at once, when more than the setting
+	lastCopy  map[string]time.Time   // by node: when it last began a copy
 
 	awaitsReport bool // the last plan omitted a step that waits for view state
 }
 
 func newPlanner(cfg MoveConfig, assign func([]ring.Node, []int, int) [][]ids.NodeID) planner {
-	return planner{cfg: cfg, assign: assign, handovers: map[uint32]time.Time{}, copies: map[progressKey]time.Time{}, awaited: map[progressKey]uint64{}, haste: map[string]int{}}
+	return planner{cfg: cfg, assign: assign, handovers: map[uint32]time.Time{}, copies: map[progressKey]time.Time{}, awaited: map[progressKey]uint64{}, haste: map[string]int{},
+		lastCopy: map[string]time.Time{}}
 }
 
 // want is the replica sets that the partitions should have, preferred primary first; nil when no member can hold any.
-func (p *planner) want(st *internalv1.ClusterState, o *outlook) [][]string {
+func (p *planner) want(st *internalv1.ClusterState, o *observations) [][]string {
 	var nodes []ring.Node
 	var key strings.Builder
 	for _, m := range st.Members {
-		if belongs(st, m) && !o.gone[m.Id] {
+		if belongs(st, m) && o.members[m.Id].state != stateGone {
 			nodes = append(nodes, ring.Node{ID: ids.NodeID(m.Id), Zone: m.Zone, Weight: m.Weight})
 			fmt.Fprintf(&key, "%q %q %v\n", m.Id, m.Zone, m.Weight)
 		}
@@ -86,16 +54,16 @@ func (p *planner) want(st *internalv1.ClusterState, o *outlook) [][]string {
 	replicas := min(int(st.Replicas), len(nodes))
 	fmt.Fprintf(&key, "%d %d", len(st.Partitions), replicas)
 	if key.String() != p.key {
-		p.key, p.desired = key.String(), nil
+		p.key, p.assigned = key.String(), nil
 		for _, set := range p.assign(nodes, catalog.PartitionCounts(st), replicas) {
 			var out []string
 			for _, id := range set {
 				out = append(out, string(id))
 			}
-			p.desired = append(p.desired, out)
+			p.assigned = append(p.assigned, out)
 		}
 	}
-	return p.desired
+	return place(st, o, p.assigned)
 }
 
 // belongs tells whether a member has a share of the partitions. One that was dead and has registered again is joining until its first report came: it keeps what it holds, or it would
@@ -105,7 +73,7 @@ func belongs(st *internalv1.ClusterState, m *internalv1.Member) bool {
 }
 
 // plan returns the steps to take now, at most one for each partition.
-func (p *planner) plan(st *internalv1.ClusterState, o *outlook) []*internalv1.PartitionChange {
+func (p *planner) plan(st *internalv1.ClusterState, o *observations) []*internalv1.PartitionChange {
 	desired := p.want(st, o)
 	if desired == nil {
 		return nil
@@ -114,17 +82,24 @@ func (p *planner) plan(st *internalv1.ClusterState, o *outlook) []*internalv1.Pa
 	maps.DeleteFunc(p.awaited, func(k progressKey, _ uint64) bool {
 		return !slices.Contains(st.Partitions[k.partition].InSync, k.node)
 	})
-	r := planRound{planner: p, st: st, o: o, copying: p.watchCopies(st, o)}
-	for _, cfg := range st.Partitions {
+	r := planRound{planner: p, st: st, o: o, copying: p.watchCopies(st, o), missing: map[string]int{}, handing: map[string]int{}, receiving: map[string]bool{}}
+	for i, cfg := range st.Partitions {
 		if cfg.HandoverTo != "" {
-			r.handovers++
+			r.handing[cfg.Primary]++
+			r.handing[cfg.HandoverTo]++
+			r.receiving[cfg.HandoverTo] = true
 		} else {
 			delete(p.handovers, cfg.Id)
+		}
+		for _, id := range desired[i] {
+			if !slices.Contains(cfg.InSync, id) {
+				r.missing[id]++
+			}
 		}
 	}
 	var out []*internalv1.PartitionChange
 	for i, cfg := range st.Partitions {
-		if o.down[cfg.Primary] {
+		if o.down(cfg.Primary) {
 			continue // it fails over first
 		}
 		if next := r.step(cfg, desired[i]); next != nil {
@@ -136,7 +111,7 @@ func (p *planner) plan(st *internalv1.ClusterState, o *outlook) []*internalv1.Pa
 
 // watchCopies counts the learners at each node and adapts how many it may have: quick copies double it, a slow one takes
 // it back to the setting.
-func (p *planner) watchCopies(st *internalv1.ClusterState, o *outlook) map[string]int {
+func (p *planner) watchCopies(st *internalv1.ClusterState, o *observations) map[string]int {
 	count := map[string]int{}
 	for _, cfg := range st.Partitions {
 		for _, id := range cfg.Replicas {
@@ -171,9 +146,28 @@ func (p *planner) limit(id string) int { return max(p.haste[id], p.cfg.CopiesPer
 type planRound struct {
 	*planner
 	st        *internalv1.ClusterState
-	o         *outlook
-	copying   map[string]int // learners at each node
-	handovers int
+	o         *observations
+	copying   map[string]int  // learners at each node
+	missing   map[string]int  // replicas that each node should have in sync, and has not
+	handing   map[string]int  // handovers from and to each node, including those of this round
+	receiving map[string]bool // the nodes with handovers to them from earlier rounds
+}
+
+// beginHandover sets the target of a handover, unless either node has reached its limit.
+func (r *planRound) beginHandover(next *internalv1.PartitionConfig, to string) bool {
+	if max(r.handing[next.Primary], r.handing[to]) >= r.cfg.Handovers {
+		return false
+	}
+	r.handing[next.Primary]++
+	r.handing[to]++
+	next.HandoverTo = to
+	return true
+}
+
+// collects reports whether a handover to a node should wait for others. The views of a node set up their connections once for all partitions that
+// arrive together, so a few large batches cost much less than many small ones.
+func (r *planRound) collects(id string) bool {
+	return r.receiving[id] || r.missing[id] > 0 && r.o.now.Sub(r.lastCopy[id]) < r.cfg.QuickCopy
 }
 
 // step returns a partition's next configuration, or nil when there is nothing to do or it must wait.
@@ -190,14 +184,18 @@ func (r *planRound) step(cfg *internalv1.PartitionConfig, want []string) *intern
 	return nil
 }
 
-// watchHandover cancels a handover whose target doesn't serve, or which takes longer than HandoverLimit; nil: it goes on.
+// overdue reports whether a partition's handover has taken longer than HandoverLimit.
+func (p *planner) overdue(cfg *internalv1.PartitionConfig, now time.Time) bool {
+	began, ok := p.handovers[cfg.Id]
+	return ok && cfg.HandoverTo != "" && now.Sub(began) >= p.cfg.HandoverLimit
+}
+
+// watchHandover cancels a handover that is overdue, or whose target does not serve. It returns nil if the handover continues.
 func (r *planRound) watchHandover(cfg *internalv1.PartitionConfig) *internalv1.PartitionConfig {
-	began, ok := r.planner.handovers[cfg.Id]
-	if !ok {
-		began = r.o.now
-		r.planner.handovers[cfg.Id] = began
+	if _, ok := r.handovers[cfg.Id]; !ok {
+		r.handovers[cfg.Id] = r.o.now
 	}
-	if r.o.serves(cfg.HandoverTo) && r.o.now.Sub(began) < r.cfg.HandoverLimit {
+	if overdue := r.overdue(cfg, r.o.now); r.o.serves(cfg.HandoverTo) && (!overdue || needsFailover(r.st, cfg, r.o, overdue)) {
 		return nil
 	}
 	next := catalog.ClonePartition(cfg)
@@ -205,36 +203,27 @@ func (r *planRound) watchHandover(cfg *internalv1.PartitionConfig) *internalv1.P
 	return next
 }
 
-// stopHandovers is how many primaries a node that is about to stop hands over at once: it has little time.
-const stopHandovers = 16
-
 // relieve takes the work off members that are about to stop. Who lacks the state of a view, as after a start, is the last to get it.
 func (r *planRound) relieve(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
-	if r.o.stopping[cfg.Primary] {
-		if r.handovers >= stopHandovers {
-			return false
-		}
+	if r.o.members[cfg.Primary].state == stateStopping {
+		to := ""
 		// Those first that are to have the partition anyway: nothing has to move later.
 		for _, id := range append(slices.Clone(want), cfg.InSync...) {
 			if id == cfg.Primary || !slices.Contains(cfg.InSync, id) || !r.o.serves(id) {
 				continue
 			}
 			whole := !r.o.progress[progressKey{cfg.Id, id}].GetViewsBehind()
-			if next.HandoverTo == "" || whole {
-				next.HandoverTo = id
+			if to == "" || whole {
+				to = id
 			}
 			if whole {
 				break
 			}
 		}
-		if next.HandoverTo == "" {
-			return false
-		}
-		r.handovers++
-		return true
+		return to != "" && r.beginHandover(next, to)
 	}
 	for _, id := range cfg.InSync {
-		if r.o.stopping[id] && len(cfg.InSync)-1 >= catalog.MinInSync(r.st.Replicas, len(cfg.Replicas)) {
+		if r.o.members[id].state == stateStopping && len(cfg.InSync)-1 >= catalog.MinInSync(r.st.Replicas, len(cfg.Replicas)) {
 			next.InSync = without(cfg.InSync, id)
 			return true
 		}
@@ -242,17 +231,14 @@ func (r *planRound) relieve(cfg *internalv1.PartitionConfig, want []string, next
 	return false
 }
 
-// leaveUnfit hands a partition over whose primary has hardly any room on its disk, or is slow, to an in-sync replica that is well: appends go on
-// there. It goes back later.
+// leaveUnfit hands a partition over from an unfit primary to an in-sync replica that is fit.
 func (r *planRound) leaveUnfit(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
-	if !r.o.unfit(cfg.Primary) || r.handovers >= r.cfg.Handovers {
+	if !r.o.unfit(cfg.Primary) {
 		return false
 	}
 	for _, id := range want {
 		if slices.Contains(cfg.InSync, id) && r.o.serves(id) && !r.o.unfit(id) {
-			next.HandoverTo = id
-			r.handovers++
-			return true
+			return r.beginHandover(next, id)
 		}
 	}
 	return false
@@ -260,17 +246,17 @@ func (r *planRound) leaveUnfit(cfg *internalv1.PartitionConfig, want []string, n
 
 // dropLearners removes replicas that nobody wants and that no commit waits for.
 func (r *planRound) dropLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
-	absent := absent(r.st, cfg, want, r.o)
+	kept := keptWhileAbsent(r.st, cfg, want, r.o)
 	next.Replicas = slices.DeleteFunc(next.Replicas, func(id string) bool {
-		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(absent, id) && !r.keepsViewState(cfg, want, id) && !r.keepsLog(cfg, want, id)
+		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(kept, id) && !r.keepsViewState(cfg, want, id) && !r.keepsLog(cfg, want, id)
 	})
 	return len(next.Replicas) < len(cfg.Replicas)
 }
 
-// absent returns the replicas that stay although their nodes are gone, until the partition has as many others as it should: for ever where
+// keptWhileAbsent returns the replicas that stay although their nodes are gone, until the partition has as many others as it should: for ever where
 // there is no other node. A machine that comes back after a while copies what it has missed then, and not everything.
 // None stays that would raise the number of replicas that a commit needs.
-func absent(st *internalv1.ClusterState, cfg *internalv1.PartitionConfig, want []string, o *outlook) []string {
+func keptWhileAbsent(st *internalv1.ClusterState, cfg *internalv1.PartitionConfig, want []string, o *observations) []string {
 	whole := 0
 	for _, id := range want {
 		if slices.Contains(cfg.InSync, id) {
@@ -279,7 +265,7 @@ func absent(st *internalv1.ClusterState, cfg *internalv1.PartitionConfig, want [
 	}
 	var out []string
 	for _, id := range cfg.Replicas {
-		if whole+len(out) >= int(st.Replicas) || !o.gone[id] || slices.Contains(want, id) || slices.Contains(cfg.InSync, id) {
+		if whole+len(out) >= int(st.Replicas) || !o.absent(id) || slices.Contains(want, id) || slices.Contains(cfg.InSync, id) {
 			continue
 		}
 		_, m := catalog.FindMember(st, id)
@@ -292,13 +278,14 @@ func absent(st *internalv1.ClusterState, cfg *internalv1.PartitionConfig, want [
 
 // addLearners adds what is missing, within each node's bound and with at most one replica too many meanwhile, of those whose nodes are there.
 func (r *planRound) addLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
-	room := len(want) + len(absent(r.st, cfg, want, r.o))
+	room := len(want) + len(keptWhileAbsent(r.st, cfg, want, r.o))
 	for _, id := range want {
 		if slices.Contains(next.Replicas, id) || !r.o.serves(id) || r.copying[id] >= r.limit(id) || len(next.Replicas) > room {
 			continue
 		}
 		next.Replicas = append(next.Replicas, id)
 		r.copying[id]++
+		r.lastCopy[id] = r.o.now
 	}
 	return len(next.Replicas) > len(cfg.Replicas)
 }
@@ -306,22 +293,24 @@ func (r *planRound) addLearners(cfg *internalv1.PartitionConfig, want []string, 
 // handOver makes the preferred replica the primary, once all wanted ones are in sync; a primary that must go hands over
 // to any wanted one that is.
 func (r *planRound) handOver(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
-	if cfg.Primary == want[0] || r.handovers >= r.cfg.Handovers {
+	if cfg.Primary == want[0] {
 		return false
 	}
 	if r.o.unfit(want[0]) && !r.o.unfit(cfg.Primary) && slices.Contains(want, cfg.Primary) {
 		return false // it would come back at once
 	}
-	settled := !slices.ContainsFunc(want, func(id string) bool { return !slices.Contains(cfg.InSync, id) || r.o.down[id] })
+	settled := !slices.ContainsFunc(want, func(id string) bool { return !slices.Contains(cfg.InSync, id) || r.o.down(id) })
 	candidates := want[:1]
 	if !slices.Contains(want, cfg.Primary) {
 		candidates, settled = want, true
 	}
 	for _, id := range candidates {
 		if settled && slices.Contains(cfg.InSync, id) && r.o.serves(id) && !r.awaitViews(cfg, id) {
+			// It waits for this replica instead of trying the next one, from which the partition would have to move again.
+			if r.collects(id) || !r.beginHandover(next, id) {
+				return false
+			}
 			delete(r.awaited, progressKey{cfg.Id, id})
-			next.HandoverTo = id
-			r.handovers++
 			return true
 		}
 	}
@@ -342,14 +331,14 @@ func (r *planRound) dropSurplus(cfg *internalv1.PartitionConfig, want []string, 
 }
 
 // moves lists what is under way and what still waits.
-func (p *planner) moves(st *internalv1.ClusterState, o *outlook) []*internalv1.PartitionMove {
+func (p *planner) moves(st *internalv1.ClusterState, o *observations) []*internalv1.PartitionMove {
 	desired := p.want(st, o)
 	var out []*internalv1.PartitionMove
 	for i, cfg := range st.Partitions {
 		if desired == nil {
 			break
 		}
-		if away := absent(st, cfg, desired[i], o); len(away) > 0 {
+		if away := keptWhileAbsent(st, cfg, desired[i], o); len(away) > 0 {
 			cfg = catalog.ClonePartition(cfg)
 			cfg.Replicas = slices.DeleteFunc(cfg.Replicas, func(id string) bool { return slices.Contains(away, id) })
 		}
@@ -359,7 +348,7 @@ func (p *planner) moves(st *internalv1.ClusterState, o *outlook) []*internalv1.P
 }
 
 // partitionMoves lists the steps by which a partition gets to the replicas that it is to have, the first of which is to lead, for who looks at the cluster.
-func partitionMoves(cfg *internalv1.PartitionConfig, want []string, o *outlook) []*internalv1.PartitionMove {
+func partitionMoves(cfg *internalv1.PartitionConfig, want []string, o *observations) []*internalv1.PartitionMove {
 	var out []*internalv1.PartitionMove
 	surplus := slices.DeleteFunc(slices.Clone(cfg.Replicas), func(id string) bool { return slices.Contains(want, id) })
 	from := func() (id string) {
@@ -375,7 +364,7 @@ func partitionMoves(cfg *internalv1.PartitionConfig, want []string, o *outlook) 
 	}
 	for _, id := range want {
 		switch {
-		case !slices.Contains(cfg.Replicas, id), !slices.Contains(cfg.InSync, id) && o.down[id]: // of the latter, what was measured before says nothing
+		case !slices.Contains(cfg.Replicas, id), !slices.Contains(cfg.InSync, id) && o.down(id): // of the latter, what was measured before says nothing
 			add(from(), id, "queued")
 		case !slices.Contains(cfg.InSync, id):
 			m := add(from(), id, "copy")

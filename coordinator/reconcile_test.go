@@ -22,18 +22,30 @@ type moveRun struct {
 	st    *internalv1.ClusterState
 	index uint64
 	p     planner
-	o     *outlook
+	o     *observations
 	steps int
 }
 
 func startMoves(t *testing.T, partitions, replicas int, rnd *rand.Rand) *moveRun {
-	r := &moveRun{t: t, rnd: rnd, st: catalog.EmptyState(), p: newPlanner(DefaultConfig().Moves, ring.AssignGrown), o: &outlook{
-		now: time.Unix(1000, 0), down: map[string]bool{}, gone: map[string]bool{}, stopping: map[string]bool{},
+	r := &moveRun{t: t, rnd: rnd, st: catalog.EmptyState(), p: newPlanner(DefaultConfig().Moves, ring.AssignGrown), o: &observations{
+		now: time.Unix(1000, 0), members: map[string]memberHealth{}, reports: map[string]*internalv1.NodeReport{},
 	}}
 	r.do(&internalv1.Command{Op: &internalv1.Command_Bootstrap{Bootstrap: &internalv1.Bootstrap{
 		ClusterId: "c", PartitionCount: uint32(partitions), Replicas: uint32(replicas), Member: &internalv1.Member{Id: "a", Name: "a", Grpc: "a:1"},
 	}}})
 	return r
+}
+
+// set gives a member a state.
+func (r *moveRun) set(id string, state healthState) { r.o.members[id] = memberHealth{state: state} }
+
+// withHealth returns observations in which the members with the given one-letter IDs have some health.
+func withHealth(members string, h memberHealth) *observations {
+	o := &observations{members: map[string]memberHealth{}}
+	for _, id := range members {
+		o.members[string(id)] = h
+	}
+	return o
 }
 
 func (r *moveRun) do(cmd *internalv1.Command) *internalv1.CommandResult {
@@ -48,8 +60,10 @@ func (r *moveRun) do(cmd *internalv1.Command) *internalv1.CommandResult {
 	return res
 }
 
-func (r *moveRun) join(id string) {
-	r.do(&internalv1.Command{Op: &internalv1.Command_RegisterMember{RegisterMember: &internalv1.RegisterMember{Member: &internalv1.Member{Id: id, Name: id, Grpc: id + ":1"}}}})
+func (r *moveRun) join(id string) { r.joinZone(id, "") }
+
+func (r *moveRun) joinZone(id, zone string) {
+	r.do(&internalv1.Command{Op: &internalv1.Command_RegisterMember{RegisterMember: &internalv1.RegisterMember{Member: &internalv1.Member{Id: id, Name: id, Grpc: id + ":1", Zone: zone}}}})
 	r.do(setMemberState(id, alive))
 }
 
@@ -57,14 +71,14 @@ func (r *moveRun) join(id string) {
 func (r *moveRun) check(old, st *internalv1.ClusterState) {
 	r.t.Helper()
 	learners, added := map[string]int{}, map[string]bool{}
-	handovers := 0
+	handovers := map[string]int{}
 	for i, p := range st.Partitions {
-		if i < len(old.Partitions) && len(p.InSync) < len(old.Partitions[i].InSync) {
+		if i < len(old.Partitions) && len(p.InSync) < len(old.Partitions[i].InSync) && !slices.ContainsFunc(old.Partitions[i].InSync, r.o.down) {
 			if least := catalog.MinInSync(st.Replicas, len(p.Replicas)); len(p.InSync) < least {
 				r.t.Fatalf("step %d: %s", r.steps, showPartition(p))
 			}
 		}
-		if len(p.Replicas) > int(st.Replicas)+1 {
+		if present := slices.DeleteFunc(slices.Clone(p.Replicas), r.o.absent); len(present) > int(st.Replicas)+1 {
 			r.t.Fatalf("step %d: too many replicas: %s", r.steps, showPartition(p))
 		}
 		for _, id := range p.Replicas {
@@ -76,7 +90,8 @@ func (r *moveRun) check(old, st *internalv1.ClusterState) {
 			}
 		}
 		if p.HandoverTo != "" {
-			handovers++
+			handovers[p.Primary]++
+			handovers[p.HandoverTo]++
 		}
 	}
 	for id, n := range learners {
@@ -84,8 +99,10 @@ func (r *moveRun) check(old, st *internalv1.ClusterState) {
 			r.t.Fatalf("step %d: %s copies %d partitions at once", r.steps, id, n)
 		}
 	}
-	if handovers > stopHandovers {
-		r.t.Fatalf("step %d: %d handovers at once", r.steps, handovers)
+	for id, n := range handovers {
+		if n > r.p.cfg.Handovers {
+			r.t.Fatalf("step %d: %s has %d handovers at once", r.steps, id, n)
+		}
 	}
 }
 
@@ -98,7 +115,7 @@ func (r *moveRun) step() {
 		r.do(setPartition(changes...))
 	}
 	for _, p := range r.st.Partitions {
-		if r.o.down[p.Primary] {
+		if r.o.down(p.Primary) {
 			continue
 		}
 		if r.rnd.IntN(3) == 0 {
@@ -136,7 +153,7 @@ func (r *moveRun) rest() {
 		if len(serving) < len(want[i]) {
 			continue // it waits for the member
 		}
-		if away := absent(r.st, p, want[i], r.o); !sameSet(p.Replicas, append(away, want[i]...)) || !sameSet(p.InSync, want[i]) || p.Primary != want[i][0] || p.HandoverTo != "" {
+		if away := keptWhileAbsent(r.st, p, want[i], r.o); !sameSet(p.Replicas, append(away, want[i]...)) || !sameSet(p.InSync, want[i]) || p.Primary != want[i][0] || p.HandoverTo != "" {
 			r.t.Fatalf("wanted %v: %s", want[i], showPartition(p))
 		}
 	}
@@ -168,14 +185,14 @@ func TestMovesConverge(t *testing.T) {
 			// It comes back, another stops for a while and returns.
 			r.do(setMemberState("b", alive))
 			r.rest()
-			r.o.stopping["a"] = true
+			r.set("a", stateStopping)
 			r.rest()
 			for _, p := range r.st.Partitions {
 				if p.Primary == "a" && len(p.InSync) > 1 {
 					t.Errorf("the node that stops is still primary: %s", showPartition(p))
 				}
 			}
-			r.o.stopping["a"] = false
+			r.set("a", stateUp)
 			r.rest()
 		})
 	}
@@ -195,10 +212,10 @@ func TestGrowthMovesNothing(t *testing.T) {
 	if changes := r.p.plan(r.st, r.o); len(changes) > 0 {
 		t.Errorf("partitions move after the growth: %v", changes)
 	}
-	r.o.stopping["e"] = true
+	r.set("e", stateStopping)
 	r.rest()
 	grow(48)
-	r.o.stopping["e"] = false
+	r.set("e", stateUp)
 	r.rest()
 }
 
@@ -212,7 +229,7 @@ func TestStopKeepsViews(t *testing.T) {
 	for _, p := range r.st.Partitions {
 		r.o.progress[progressKey{p.Id, "b"}] = &internalv1.ReplicaProgress{ViewsBehind: true}
 	}
-	r.o.stopping["a"] = true
+	r.set("a", stateStopping)
 	before := r.st
 	r.rest()
 	for i, p := range r.st.Partitions {
@@ -224,7 +241,7 @@ func TestStopKeepsViews(t *testing.T) {
 
 // dies has a member's primaries fail over, and the others take it out of their in-sync sets.
 func (r *moveRun) dies(id string) {
-	r.o.down[id] = true
+	r.set(id, stateDown)
 	for _, p := range r.st.Partitions {
 		want := catalog.ClonePartition(p)
 		want.InSync = without(want.InSync, id)
@@ -255,7 +272,7 @@ func TestAwayForLong(t *testing.T) {
 		}
 		before := held()
 		r.dies("c")
-		r.o.gone["c"] = true
+		r.set("c", stateGone)
 		if len(nodes) > 2 {
 			r.steps++
 			r.do(setPartition(r.p.plan(r.st, r.o)...)) // the others begin to copy
@@ -271,7 +288,7 @@ func TestAwayForLong(t *testing.T) {
 			r.step()
 			r.step()
 		}
-		r.o.down["c"], r.o.gone["c"] = false, false
+		r.set("c", stateUp)
 		for n := range 50 {
 			if n == 3 { // until then it is joining
 				r.do(setMemberState("c", alive))
@@ -284,7 +301,7 @@ func TestAwayForLong(t *testing.T) {
 		r.rest()
 		// Without it for good the cluster isn't held up: whoever is removed has nothing.
 		r.dies("c")
-		r.o.gone["c"] = true
+		r.set("c", stateGone)
 		r.rest()
 		r.do(&internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: "c", Force: true}}})
 		r.rest()
@@ -310,7 +327,7 @@ func TestMovesAroundADeadNode(t *testing.T) {
 			t.Fatalf("a replica was made again at once: %s\nbefore:\n%s", showPartition(p), before)
 		}
 	}
-	r.o.gone["c"] = true
+	r.set("c", stateGone)
 	r.rest()
 	if n := catalog.ReplicaCount(r.st, "c"); n != 0 {
 		t.Errorf("the node that is gone holds %d partitions", n)
@@ -347,14 +364,14 @@ func TestMovesAroundAFullDisk(t *testing.T) {
 			t.Fatalf("it doesn't come to rest:\n%s", showState(r.st))
 		}
 	}
-	r.o.short = map[string]bool{"b": true}
+	r.o.members["b"] = memberHealth{reason: reasonDiskFull}
 	settle()
 	if n := leads("b"); n != 0 {
 		t.Errorf("b has no room, and leads %d partitions", n)
 	}
-	r.o.short["a"], r.o.short["c"] = true, true
+	r.o.members["a"], r.o.members["c"] = r.o.members["b"], r.o.members["b"]
 	settle()
-	r.o.short = nil
+	clear(r.o.members)
 	r.rest()
 	if leads("b") == 0 {
 		t.Error("b has room again, and leads nothing")
@@ -363,6 +380,7 @@ func TestMovesAroundAFullDisk(t *testing.T) {
 
 func TestCopiesThrottle(t *testing.T) {
 	r := startMoves(t, 64, 2, newRand(t))
+	r.p.cfg.QuickCopies = 8
 	r.join("b")
 	learners := func() (n int) {
 		for _, p := range r.st.Partitions {
@@ -411,7 +429,7 @@ func TestHandoverAwaitsViews(t *testing.T) {
 		slices.Reverse(want)
 	}
 	plan := func() []*internalv1.PartitionChange {
-		r.p.desired = [][]string{want}
+		r.p.assigned = [][]string{want}
 		return r.p.plan(r.st, r.o)
 	}
 	needs := &internalv1.ReplicaNeeds{Index: r.st.Index, Lagging: []*internalv1.LaggingReplica{{Partition: p.Id, Node: want[0]}}}
@@ -442,7 +460,7 @@ func TestHandoverCalledOff(t *testing.T) {
 		t.Errorf("a handover that takes too long goes on: %v", ch)
 	}
 	r.p.handovers = map[uint32]time.Time{}
-	r.o.down[other] = true
+	r.set(other, stateDown)
 	if ch := r.p.plan(r.st, r.o); len(ch) != 1 || ch[0].Config.HandoverTo != "" {
 		t.Errorf("a handover to a dead node goes on: %v", ch)
 	}
@@ -450,7 +468,7 @@ func TestHandoverCalledOff(t *testing.T) {
 
 func TestMovesShown(t *testing.T) {
 	cfg := &internalv1.PartitionConfig{Id: 3, Primary: "a", Replicas: []string{"a", "b", "x"}, InSync: []string{"a", "x"}}
-	o := &outlook{progress: map[progressKey]*internalv1.ReplicaProgress{{3, "b"}: {DoneBytes: 5, TotalBytes: 9}}}
+	o := &observations{progress: map[progressKey]*internalv1.ReplicaProgress{{3, "b"}: {DoneBytes: 5, TotalBytes: 9}}}
 	got := fmt.Sprint(partitionMoves(cfg, []string{"b", "c", "a"}, o))
 	if len(partitionMoves(cfg, []string{"b", "c", "a"}, o)) != 2 {
 		t.Fatal(got)
@@ -522,9 +540,9 @@ func TestVoters(t *testing.T) {
 	clear(lag)
 	want("six members", func(v string) bool { return len(v) == 5 && v[0] == 'a' })
 	voter := count()[1:2]
-	r.o.down[voter] = true
+	r.set(voter, stateDown)
 	want("a voter is down", func(v string) bool { return len(v) == 5 })
-	r.o.gone[voter] = true
+	r.set(voter, stateGone)
 	want("it is gone for long: another takes its vote", func(v string) bool { return len(v) == 5 && !slices.Contains([]byte(v), voter[0]) })
 	r.do(&internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: voter, Force: true}}})
 	want("it is removed", func(v string) bool { return len(v) == 5 && len(servers) == 5 })
@@ -548,16 +566,16 @@ func TestLastVotesStay(t *testing.T) {
 			}
 			return fmt.Sprint(ch.kind, ch.id)
 		}
-		r.o.down["b"] = true
+		r.set("b", stateDown)
 		r.do(setMemberState("c", draining))
 		if got := next(); got != "" {
 			t.Fatalf("while b is down: %s", got)
 		}
 		want := fmt.Sprint(demote, "c")
 		if back {
-			r.o.down["b"] = false
+			r.set("b", stateUp)
 		} else {
-			r.o.gone["b"] = true
+			r.set("b", stateGone)
 			want = fmt.Sprint(demote, "b")
 		}
 		if got := next(); got != want {
@@ -581,7 +599,9 @@ func TestNewLeaderKeepsTheDrainingVote(t *testing.T) {
 	r.do(setMemberState("c", draining))
 	servers := []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}} // voters
 	for _, unheard := range []bool{true, false} {
-		r.o.unheard = map[string]bool{"b": unheard}
+		if r.set("b", stateUp); unheard {
+			r.set("b", stateUnheard)
+		}
 		if ch, ok := nextServerChange(r.st, servers, "a", r.o, func(string) bool { return true }); ok == unheard || ok && ch != (serverChange{demote, "c"}) {
 			t.Errorf("b has not reported: %v; the change is %v, %v", unheard, ch, ok)
 		}
@@ -622,12 +642,11 @@ func TestDrainedStandsIn(t *testing.T) {
 	next("it drains", did(demote, "c"))
 	r.do(setMemberState("c", drained))
 	next("it is drained", did(promote, "c"))
-	r.o.down["c"] = true
+	r.set("c", stateDown)
 	next("it was stopped")
-	r.o.gone["c"] = true
+	r.set("c", stateGone)
 	next("it has been off for long", did(demote, "c"))
-	clear(r.o.gone)
-	clear(r.o.down)
+	clear(r.o.members)
 	next("it is back", did(promote, "c"))
 	lags["d"] = true
 	r.join("d")
@@ -652,16 +671,13 @@ func TestWithoutDown(t *testing.T) {
 		down string
 		want []string // nil: it stays as it is
 	}{{"", nil}, {"c", []string{"a", "b"}}, {"b", []string{"a", "c"}}, {"bc", nil}} {
-		o := &outlook{down: map[string]bool{}}
-		for _, id := range c.down {
-			o.down[string(id)] = true
-		}
+		o := withHealth(c.down, memberHealth{state: stateDown})
 		next := withoutDown(st, p, o)
 		switch {
 		case next == nil && c.want == nil:
 		case next == nil || !slices.Equal(next.InSync, c.want):
 			t.Errorf("down %q: %v, want %v", c.down, next, c.want)
-		case next.HandoverTo != "" && o.down[next.HandoverTo]:
+		case next.HandoverTo != "" && o.down(next.HandoverTo):
 			t.Errorf("down %q: handed over to %q", c.down, next.HandoverTo)
 		}
 	}
@@ -678,20 +694,20 @@ func TestAppendsRefused(t *testing.T) {
 	}
 	for _, c := range []struct {
 		what string
-		o    outlook
+		o    observations
 		want string
 	}{
-		{"all is well", outlook{}, ""},
-		{"a primary is down", outlook{down: map[string]bool{"b": true}}, "1 of 2 partitions reject appends"},
-		{"a primary says so", outlook{refusing: map[progressKey]bool{{0, "a"}: true}}, "1 of 2 partitions reject appends"},
-		{"a former primary says so", outlook{refusing: map[progressKey]bool{{0, "b"}: true}}, ""},
+		{"all is well", observations{}, ""},
+		{"a primary is down", *withHealth("b", memberHealth{state: stateDown}), "1 of 2 partitions reject appends"},
+		{"a primary says so", observations{reports: map[string]*internalv1.NodeReport{"a": {Refusing: []uint32{0}}}}, "1 of 2 partitions reject appends"},
+		{"a former primary says so", observations{reports: map[string]*internalv1.NodeReport{"b": {Refusing: []uint32{0}}}}, ""},
 	} {
 		if got := strings.Join(notices(st, &c.o), "; "); got != c.want && (c.want == "" || !strings.HasPrefix(got, c.want)) {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}
 	st.Members[2].State = dead
-	if got := strings.Join(notices(st, &outlook{}), "; "); !strings.HasPrefix(got, "only 2 of 3 replicas are available without c") {
+	if got := strings.Join(notices(st, &observations{}), "; "); !strings.HasPrefix(got, "only 2 of 3 replicas are available without c") {
 		t.Errorf("with a node that is dead: %q", got)
 	}
 }
@@ -700,7 +716,7 @@ func TestAppendsRefused(t *testing.T) {
 func TestStateShown(t *testing.T) {
 	p := &internalv1.PartitionConfig{Primary: "a", Replicas: []string{"b", "a"}, InSync: []string{"b", "a"}}
 	now := time.Unix(1000, 0)
-	o := &outlook{now: now, progress: map[progressKey]*internalv1.ReplicaProgress{
+	o := &observations{now: now, progress: map[progressKey]*internalv1.ReplicaProgress{
 		{0, "b"}: {Node: "b", ViewsBehind: true, StateDoneBytes: 30 << 20, StateTotalBytes: 90 << 20},
 		{0, "c"}: {Node: "c", ViewsBehind: true, StateTotalBytes: 90 << 20}, // it held the partition before
 	}}
@@ -717,11 +733,11 @@ func TestStateShown(t *testing.T) {
 		"a replica that takes over earlier fetches or recomputes the missing state"; got != want {
 		t.Errorf("note %q\nwant %q", got, want)
 	}
-	o.down = map[string]bool{"b": true}
+	o.members = map[string]memberHealth{"b": {state: stateDown}}
 	if got := l.stateNotice(st, o); got != "" {
 		t.Errorf("note %q while the replica is down", got)
 	}
-	o.progress, o.down = nil, nil
+	o.progress, o.members = nil, nil
 	if got := l.stateNotice(st, o); got != "" {
 		t.Errorf("note %q of nothing", got)
 	}

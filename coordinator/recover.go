@@ -32,7 +32,7 @@ func (c *Coordinator) RecoverPartition(ctx context.Context, p ids.PartitionID, n
 }
 
 func (l *leadership) recoverPartition(ctx context.Context, p ids.PartitionID, nameOrID string, unsafe bool) (string, error) {
-	st, o := l.c.State(), l.outlook()
+	st, o := l.c.State(), l.observe()
 	if int(p) >= len(st.Partitions) {
 		return "", fault.New(fault.NotFound, "partition %d does not exist; the cluster has %d partitions", p, len(st.Partitions))
 	}
@@ -41,7 +41,7 @@ func (l *leadership) recoverPartition(ctx context.Context, p ids.PartitionID, na
 	if m == nil {
 		return "", unknownNode(nameOrID)
 	}
-	if m.State != alive || o.down[m.Id] || o.stopping[m.Id] {
+	if m.State != alive || !o.serves(m.Id) {
 		return "", fault.New(fault.Conflict, "node %q is unavailable, so it cannot take over partition %d", m.Name, p).WithReason(catalog.ReasonMemberState)
 	}
 	loss, err := l.lossOf(ctx, cur, m, o)
@@ -66,10 +66,10 @@ func (l *leadership) recoverPartition(ctx context.Context, p ids.PartitionID, na
 }
 
 // lossOf says what is lost when m takes the partition over.
-func (l *leadership) lossOf(ctx context.Context, cur *internalv1.PartitionConfig, m *internalv1.Member, o *outlook) (string, error) {
+func (l *leadership) lossOf(ctx context.Context, cur *internalv1.PartitionConfig, m *internalv1.Member, o *observations) (string, error) {
 	var gone, live, holders []string // names
 	for _, id := range cur.InSync {
-		if o.down[id] {
+		if o.down(id) {
 			gone = append(gone, l.name(id))
 		} else {
 			live = append(live, l.name(id))
@@ -121,7 +121,7 @@ func (l *leadership) checkWhole(ctx context.Context, cur *internalv1.PartitionCo
 }
 
 // heldNotices tells of replicas that wait for an operator's choice, in order.
-func (l *leadership) heldNotices(st *internalv1.ClusterState, o *outlook) []string {
+func (l *leadership) heldNotices(st *internalv1.ClusterState, o *observations) []string {
 	var out []string
 	for _, cfg := range st.Partitions {
 		for _, m := range st.Members {

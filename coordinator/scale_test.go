@@ -51,7 +51,7 @@ func TestScale(t *testing.T) {
 		}
 		measure("join", func() { r.join("new") })
 		measure("loss", func() {
-			r.o.down["new"], r.o.gone["new"] = true, true
+			r.set("new", stateGone)
 			var changes []*internalv1.PartitionChange
 			for _, p := range r.st.Partitions {
 				if next := withoutDown(r.st, p, r.o); next != nil {

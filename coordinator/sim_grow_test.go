@@ -17,14 +17,16 @@ const simPartitions = 24
 func (s *simulation) growOrWiden() {
 	st := s.first.state.Load()
 	if len(st.Streams) == 0 || s.rng.IntN(3) == 0 {
-		o := &outlook{down: map[string]bool{}}
+		o := &observations{members: map[string]memberHealth{}}
 		for _, m := range st.Members {
-			o.down[m.Id] = s.rng.IntN(4) == 0
+			if s.rng.IntN(4) == 0 {
+				o.members[m.Id] = memberHealth{state: stateDown}
+			}
 		}
 		p := newPlanner(DefaultConfig().Moves, ring.AssignGrown)
 		grow := p.growth(st, o, uint32(2+2*s.rng.IntN(simPartitions/2)))
 		for _, cfg := range grow.Configs {
-			if slices.ContainsFunc(cfg.Replicas, func(id string) bool { return o.down[id] }) {
+			if slices.ContainsFunc(cfg.Replicas, o.down) {
 				s.violated("growth", "the new partition %v has a replica on a node that is down", cfg)
 			}
 		}

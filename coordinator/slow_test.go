@@ -2,10 +2,10 @@ package coordinator
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -14,7 +14,8 @@ import (
 // by all is no reason.
 func TestSlowNode(t *testing.T) {
 	now := time.Unix(1000, 0)
-	l := &leadership{slow: map[ids.NodeID]*slowness{}, tracker: newTracker(DefaultConfig().Detection, now, now)}
+	tr, slowPause := newTracker(DefaultConfig().Detection, now, now), penaltyRules[reasonSlow].first
+	st := &internalv1.ClusterState{Replicas: 3, Partitions: []*internalv1.PartitionConfig{{Primary: "c", Replicas: []string{"a", "c", "d"}, InSync: []string{"a", "c"}}}}
 	// after lets time pass with commits of a, b and c that take so long, and returns who is slow in the end, and when that began.
 	after := func(d time.Duration, commits ...time.Duration) (slow string, began time.Duration) {
 		for at := time.Duration(0); at < d; at += 250 * time.Millisecond {
@@ -24,13 +25,11 @@ func TestSlowNode(t *testing.T) {
 				if commit < 0 {
 					r.Refusing = []uint32{0}
 				}
-				l.tracker.reportedBy(ids.NodeID("abc"[i:i+1]), r, now)
+				tr.reportedBy(ids.NodeID("abc"[i:i+1]), r, now)
 			}
 			was := slow
-			slow = ""
-			for id := range l.slowNodes(now) {
-				slow += id
-			}
+			tr.assess(st, "a", now)
+			slow = penalized(tr, reasonSlow)
 			if was == "" && slow != "" {
 				began = at
 			}
@@ -60,32 +59,47 @@ func TestSlowNode(t *testing.T) {
 	if slow, _ := after(slowPause, quick, quick, quick); slow != "" {
 		t.Errorf("%q is slow after the second pause", slow)
 	}
+	st.Partitions[0].InSync, tr.life("d").down = []string{"c", "d"}, true
+	if slow, _ := after(time.Minute, quick, quick, -1); slow != "" {
+		t.Errorf("%q is blamed for its dead follower", slow)
+	}
 }
 
-// TestSlowPrimary: a slow primary is replaced only where that leaves enough in-sync replicas, one of them fit to lead, and isn't among them then.
-func TestSlowPrimary(t *testing.T) {
+func TestNeedsFailover(t *testing.T) {
+	type health = map[string]memberHealth
+	slow, apart, full := memberHealth{reason: reasonSlow}, memberHealth{reason: reasonApart}, memberHealth{reason: reasonDiskFull}
 	st := &internalv1.ClusterState{Replicas: 3}
-	p := &internalv1.PartitionConfig{Primary: "a", Replicas: []string{"a", "b", "c"}, InSync: []string{"a", "b", "c"}}
 	for _, c := range []struct {
-		name string
-		o    outlook
-		in   []string
-		want bool
+		name, inSync, cutFrom string
+		members               health
+		overdue, want         bool
 	}{
-		{"all are there", outlook{}, p.InSync, true},
-		{"one is behind", outlook{}, []string{"a", "b"}, false},
-		{"one is down", outlook{down: map[string]bool{"b": true}}, p.InSync, false},
-		{"one is slow too", outlook{slow: map[string]bool{"a": true, "b": true}}, p.InSync, true},
-		{"all are slow", outlook{slow: map[string]bool{"a": true, "b": true, "c": true}}, p.InSync, false},
+		{"healthy", "abc", "", nil, false, false},
+		{"healthy, with an overdue handover", "abc", "", nil, true, false},
+		{"down", "ab", "", health{"a": {state: stateDown}}, false, true},
+		{"slow", "abc", "", health{"a": slow}, false, true},
+		{"slow, and a follower is behind", "ab", "", health{"a": slow}, false, false},
+		{"slow, and a follower is down", "abc", "", health{"a": slow, "b": {state: stateDown}}, false, false},
+		{"slow, like a follower", "abc", "", health{"a": slow, "b": slow}, false, true},
+		{"slow, like all", "abc", "", health{"a": slow, "b": slow, "c": slow}, false, false},
+		{"a full disk", "abc", "", health{"a": full}, false, false},
+		{"a full disk, and an overdue handover", "abc", "", health{"a": full}, true, true},
+		{"apart from a node without a replica", "abc", "x", health{"a": apart}, false, false},
+		{"apart from its followers", "abc", "bc", health{"a": apart}, false, true},
+		{"apart, after it has removed a follower", "ab", "bc", health{"a": apart, "b": slow}, false, true},
+		{"apart, and no quorum remains", "ab", "b", health{"a": apart, "c": {state: stateDown}}, false, false},
 	} {
-		p := catalog.ClonePartition(p)
-		p.InSync = c.in
-		if got := fitWithout(st, p, &c.o); got != c.want {
+		p := &internalv1.PartitionConfig{Primary: "a", Replicas: []string{"a", "b", "c"}, InSync: strings.Split(c.inSync, "")}
+		o := &observations{members: c.members, cut: map[link]bool{}}
+		for _, id := range c.cutFrom {
+			o.cut[linkOf("a", string(id))] = true
+		}
+		if got := needsFailover(st, p, o, c.overdue); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
-	}
-	l := &leadership{ctx: t.Context(), c: &Coordinator{}}
-	if next := l.successor(p, &outlook{}); next == nil || next.Primary == "a" || slices.Contains(next.InSync, "a") {
-		t.Errorf("succeeded by %v", next)
+		l := &leadership{ctx: t.Context(), c: &Coordinator{}}
+		if next := l.successor(p, o); c.want && (slices.Contains(next.InSync, "a") || len(p.InSync) == 3 && o.unfit(next.Primary)) {
+			t.Errorf("%s: succeeded by %v", c.name, next)
+		}
 	}
 }

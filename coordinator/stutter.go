@@ -49,14 +49,14 @@ func (m *stutterMeter) run(ctx context.Context) {
 	}
 }
 
-// noteDelays applies the current reports to the records from which delayOf answers.
-func (t *tracker) noteDelays(now time.Time) {
+// observeDelays updates the evidence from which delayOf answers.
+func (t *tracker) observeDelays(now time.Time) {
 	late, onTime := map[ids.NodeID]int{}, map[ids.NodeID]int{}
 	for id, primary := range t.lives {
 		for _, m := range primary.report.GetLatencies() {
 			switch follower := t.lives[ids.NodeID(m.Node)]; {
 			case !m.Sole || follower == nil || primary.down || primary.report.Stutters:
-			case follower.soleLag.isLate(m) && (follower.report.GetStutters() || !findsLate(follower.report, id)):
+			case isLate(m, follower.soleLag.proven) && (follower.report.GetStutters() || !findsLate(follower.report, id)):
 				late[ids.NodeID(m.Node)]++
 			default: // if each finds the other late, the cause is their distance or their load
 				onTime[ids.NodeID(m.Node)]++
@@ -64,18 +64,15 @@ func (t *tracker) noteDelays(now time.Time) {
 		}
 	}
 	for id, life := range t.lives {
-		if life.soleLag.note(now, late[id], onTime[id]); life.report.GetStutters() && !life.down {
-			life.stutter.note(now, 1, 0)
-		} else {
-			life.stutter.note(now, 0, 1)
-		}
+		life.soleLag.observe(now, lagWeight(late[id], onTime[id]), lagFor)
+		life.stutter.observe(now, weightOf(life.report.GetStutters() && !life.down), lagFor)
 	}
 }
 
 func findsLate(r *internalv1.NodeReport, follower ids.NodeID) bool {
 	for _, m := range r.GetLatencies() {
 		if m.Node == string(follower) {
-			return new(lag).isLate(m)
+			return isLate(m, false)
 		}
 	}
 	return false
@@ -84,10 +81,10 @@ func findsLate(r *internalv1.NodeReport, follower ids.NodeID) bool {
 // delayOf returns MemberStatus.Delay.
 func (t *tracker) delayOf(id ids.NodeID) string {
 	switch life := t.life(id); {
-	case life.down || life.lag.lagging:
-	case life.stutter.lagging:
+	case life.down || life.bypassed():
+	case life.stutter.proven:
 		return "its process is paused or gets no CPU time for much of the time, which delays the writes to its primaries"
-	case life.soleLag.lagging:
+	case life.soleLag.proven:
 		return "it acknowledges writes much later than their primary stores them, and it cannot be bypassed because it is the only follower"
 	}
 	return ""

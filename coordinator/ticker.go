@@ -40,9 +40,11 @@ const exhaustedWait = 5 * time.Millisecond
 
 // tick issues a tick when one is due, and returns when to look again.
 func (l *leadership) tick(now time.Time) time.Time {
-	l.selfReport(now)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.reportDue(now) {
+		signal(l.own)
+	}
 	if l.c.cfg.Ticks.Clock != nil && l.wall(now) > uint64(l.oracle.last) {
 		l.oracle.activity(now)
 	}
@@ -81,23 +83,36 @@ func leadingNodes(st *internalv1.ClusterState) int {
 	return len(nodes)
 }
 
-// selfReport is the leader's own report, which needs no stream.
-func (l *leadership) selfReport(now time.Time) {
-	id := l.c.id.node
-	l.mu.Lock()
-	last, every := l.loads[id].at, l.c.cfg.Ticks.ReportActive
-	if !l.oracle.active(now) { // who appends asks for a tick
+// reportDue reports whether the leader's own report is due. The caller holds mu.
+func (l *leadership) reportDue(now time.Time) bool {
+	every := l.c.cfg.Ticks.ReportActive
+	if !l.oracle.active(now) { // an append requests a tick
 		every = withTick(l.c.cfg.Ticks.ReportQuiet)
 	}
-	l.mu.Unlock()
-	if !l.c.needsChanged.Swap(false) && now.Sub(last) < every {
-		return
+	return l.c.needsChanged.Load() || now.Sub(l.loads[l.c.id.node].at) >= every
+}
+
+// reportLoop applies the leader's own reports, which need no stream. Building one takes longer with more views, so it must not delay the ticks.
+func (l *leadership) reportLoop() {
+	for {
+		select {
+		case <-l.own:
+		case <-l.ctx.Done():
+			return
+		}
+		l.mu.Lock()
+		due := l.reportDue(time.Now()) // the signal may have come during the previous report
+		l.mu.Unlock()
+		if !due {
+			continue
+		}
+		l.c.needsChanged.Store(false)
+		l.take(l.c.id.node, l.c.nodeReport())
+		l.mu.Lock()
+		shares := l.shares(l.c.id.node, l.c.State().Access.GetRoles())
+		l.mu.Unlock()
+		l.c.takeShares(shares)
 	}
-	l.take(id, l.c.nodeReport())
-	l.mu.Lock()
-	shares := l.shares(id, l.c.State().Access.GetRoles())
-	l.mu.Unlock()
-	l.c.takeShares(shares)
 }
 
 // reserveSoon is until the next try when raising the ceiling has failed.

@@ -6,55 +6,40 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// A node that is back may falter again, on a machine that is short of processor time or behind a network that comes and goes. Each time it is taken into the in-sync
-// sets and given partitions to lead, and each time commits wait until it is out of them again. So who falters more than once stays out for a while, which doubles;
-// its copies are kept up to date meanwhile.
-const (
-	falterTime    = 5 * time.Second  // what happens within it counts once
-	unsteadyPause = 10 * time.Second // after the second time
-	unsteadyMost  = time.Minute
-	steadyAfter   = 2 * time.Minute // behind a pause without faltering: the next time is the first
-)
+// A node that is short of CPU time, or whose network comes and goes, can join the in-sync sets, stall commits and be removed, again and again. After
+// the second such failure within a short time, it stays a learner for the length of its penalty.
 
-// steadiness is how a member's process has done since it began. The zero value is that of one that never faltered.
-type steadiness struct {
-	faltered time.Time // last
-	pause    time.Duration
-}
+// falterTime is the time within which several failures count as one.
+const falterTime = 5 * time.Second
 
-// falter notes that the member has fallen silent, or was taken out of an in-sync set though it lives.
-func (s *steadiness) falter(now time.Time) {
-	since := now.Sub(s.faltered)
-	switch {
-	case s.faltered.IsZero() || since > s.pause+steadyAfter:
-		s.pause = 0
-	case since < falterTime:
+// falter records that a running member has fallen silent, or has been removed from an in-sync set.
+func (l *life) falter(now time.Time) {
+	since := now.Sub(l.faltered)
+	if since < falterTime {
 		return
-	default:
-		s.pause = retry.Backoff{Min: unsteadyPause, Max: unsteadyMost}.After(s.pause)
 	}
-	s.faltered = now
+	if since <= l.penalty.length+penaltyRules[reasonUnsteady].memory {
+		l.penalty.impose(reasonUnsteady, now)
+	}
+	l.faltered = now
 }
 
-func (s *steadiness) unsteady(now time.Time) bool { return now.Sub(s.faltered) < s.pause }
-
-// mayWait tells whether a partition has enough in-sync members that are there to do without one more. l.mu is held.
-func (l *leadership) mayWait(st *internalv1.ClusterState, p *internalv1.PartitionConfig) bool {
-	there := 0
-	for _, id := range p.InSync {
-		if id == string(l.c.id.node) || l.tracker.up(ids.NodeID(id)) {
-			there++
-		}
-	}
-	return there >= catalog.MinInSync(st.Replicas, len(p.Replicas))
+// quarantined reports whether the member must stay out of the in-sync sets that can do without it.
+func (l *life) quarantined(now time.Time) bool {
+	// The long penalty of a slow member would reduce the redundancy for too long, so it applies only just after a failure.
+	return l.penalty.reason == reasonUnsteady || l.penalty.reason == reasonSlow && now.Sub(l.faltered) < penaltyRules[reasonUnsteady].first
 }
 
-// noteFaltering looks for members that a partition's primary takes out of the in-sync set though they are there. l.mu is held.
-func (l *leadership) noteFaltering(was *internalv1.PartitionConfig, ch *internalv1.PartitionChange, now time.Time) {
+// hasQuorum reports whether enough of a partition's in-sync replicas are up for commits.
+func (t *tracker) hasQuorum(st *internalv1.ClusterState, p *internalv1.PartitionConfig) bool {
+	return countFunc(p.InSync, func(id string) bool { return t.up(ids.NodeID(id)) }) >= catalog.MinInSync(st.Replicas, len(p.Replicas))
+}
+
+// noteRemovals counts it as a failure when a primary removes a running member from its in-sync set.
+func (t *tracker) noteRemovals(was *internalv1.PartitionConfig, ch *internalv1.PartitionChange, now time.Time) {
 	if ch.Failover || ch.ExpectedEpoch != was.Epoch || ch.Config.Primary != was.Primary {
 		return
 	}
@@ -62,8 +47,9 @@ func (l *leadership) noteFaltering(was *internalv1.PartitionConfig, ch *internal
 		if slices.Contains(ch.Config.InSync, id) || !slices.Contains(ch.Config.Replicas, id) {
 			continue
 		}
-		if m := l.tracker.lives[ids.NodeID(id)]; m != nil && !m.down && !m.stopping && !m.lag.lagging {
-			m.steady.falter(now)
+		// A primary that is apart removes followers that have no fault.
+		if l := t.lives[ids.NodeID(id)]; l != nil && !l.down && !l.stopping && !l.bypassed() && !t.apart[was.Primary] {
+			l.falter(now)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 // TestUnsteady: who is back from a silence serves at once. Who falls silent again soon is left out for a while after it, each time for longer, until it has been steady.
 // That a process was killed says nothing of the next.
 func TestUnsteady(t *testing.T) {
-	r := startTracker(time.Hour)
+	r, rule := startTracker(time.Hour), penaltyRules[reasonUnsteady]
 	// away has b fall silent and come back, and returns for how long it is left out then.
 	away := func(probe probeOutcome, incarnation string) time.Duration {
 		r.run(4*time.Second, false, probe)
@@ -23,20 +23,21 @@ func TestUnsteady(t *testing.T) {
 		}
 		r.reportedBy("b", &internalv1.NodeReport{Node: "b", Incarnation: incarnation}, r.now)
 		back := r.now
-		for r.life("b").steady.unsteady(r.now) {
+		for r.life("b").quarantined(r.now) {
 			r.now = r.now.Add(time.Second)
+			r.assess(&internalv1.ClusterState{}, "a", r.now)
 			r.reportedBy("b", &internalv1.NodeReport{Node: "b", Incarnation: incarnation}, r.now)
 		}
 		return r.now.Sub(back)
 	}
 	r.reportedBy("b", &internalv1.NodeReport{Node: "b", Incarnation: "1"}, r.now)
-	for i, want := range []time.Duration{0, unsteadyPause, 2 * unsteadyPause, 4 * unsteadyPause, unsteadyMost, unsteadyMost} {
+	for i, want := range []time.Duration{0, rule.first, 2 * rule.first, 4 * rule.first, rule.longest, rule.longest} {
 		if got := away(probeSilent, "1"); got != want {
 			t.Errorf("silence %d: left out for %v, not %v", i+1, got, want)
 		}
 		r.now = r.now.Add(falterTime)
 	}
-	r.now = r.now.Add(unsteadyMost + steadyAfter + time.Second)
+	r.now = r.now.Add(rule.longest + rule.memory + time.Second)
 	if got := away(probeSilent, "1"); got != 0 {
 		t.Errorf("after a long steady time: left out for %v", got)
 	}
@@ -71,9 +72,9 @@ func TestUnsteadyJoins(t *testing.T) {
 		if err := ask(in("a", "b"), in("a", "b", "c")); (err != nil) != (i > 0) || err != nil && !errors.Is(err, fault.Of(fault.Conflict)) {
 			t.Errorf("after %d times: %v", i+1, err)
 		}
-		l.tracker.life("c").steady.faltered = now.Add(-falterTime) // some time passes
+		l.tracker.life("c").faltered = now.Add(-falterTime) // some time passes
 	}
-	if said := notices(&internalv1.ClusterState{Members: []*internalv1.Member{{Id: "c", Name: "third", State: alive}}}, &outlook{unsteady: map[string]bool{"c": true}}); len(said) != 1 || !strings.Contains(said[0], "third has been unstable") {
+	if said := notices(&internalv1.ClusterState{Members: []*internalv1.Member{{Id: "c", Name: "third", State: alive}}}, withHealth("c", memberHealth{reason: reasonUnsteady})); len(said) != 1 || !strings.Contains(said[0], "third has been unstable") {
 		t.Errorf("users are told %q", said)
 	}
 	l.tracker.life("b").down = true

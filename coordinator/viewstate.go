@@ -19,7 +19,7 @@ func (r *planRound) viewsReported(cfg *internalv1.PartitionConfig, index uint64)
 }
 
 // viewLag returns what a partition's primary reports on a replica that has yet to receive view state, or nil.
-func (o *outlook) viewLag(cfg *internalv1.PartitionConfig, id string) *internalv1.LaggingReplica {
+func (o *observations) viewLag(cfg *internalv1.PartitionConfig, id string) *internalv1.LaggingReplica {
 	for _, l := range o.needs[cfg.Primary].GetLagging() {
 		if l.Partition == cfg.Id && l.Node == id {
 			return l
@@ -29,7 +29,7 @@ func (o *outlook) viewLag(cfg *internalv1.PartitionConfig, id string) *internalv
 }
 
 // lacksViews reports whether a replica lacks view state that cannot be recomputed.
-func (o *outlook) lacksViews(cfg *internalv1.PartitionConfig, id string) bool {
+func (o *observations) lacksViews(cfg *internalv1.PartitionConfig, id string) bool {
 	return o.viewLag(cfg, id).GetLacks() != 0
 }
 
@@ -67,7 +67,7 @@ func (r *planRound) keepsViewState(cfg *internalv1.PartitionConfig, want []strin
 const ReasonLastViewCopy = "LAST_VIEW_COPY"
 
 // checkViewLoss describes the view state that the removal of a member gives up, or returns "". Without force, such a loss is an error.
-func checkViewLoss(st *internalv1.ClusterState, o *outlook, m *internalv1.Member, force bool) (loss string, err error) {
+func checkViewLoss(st *internalv1.ClusterState, o *observations, m *internalv1.Member, force bool) (loss string, err error) {
 	later := func(format string, cfg *internalv1.PartitionConfig) error {
 		return fault.New(fault.Unavailable, format, m.Name, cfg.Id).WithReason(catalog.ReasonStillPrimary).WithRetryAfter(retryStep)
 	}
@@ -81,7 +81,7 @@ func checkViewLoss(st *internalv1.ClusterState, o *outlook, m *internalv1.Member
 			return "", nil // the catalog refuses
 		case cfg.Primary == m.Id: // the catalog would accept if the failover came first, without the new primary's report
 			return "", later("node %q is the primary of partition %d, which must fail over first", cfg)
-		case needs.Index < cfg.EpochIndex && !o.down[cfg.Primary]:
+		case needs.Index < cfg.EpochIndex && !o.down(cfg.Primary):
 			return "", later("it is not known yet whether node %q has view state that the primary of partition %d needs; retry", cfg)
 		}
 		for _, n := range needs.Replicas {
@@ -110,14 +110,14 @@ func checkViewLoss(st *internalv1.ClusterState, o *outlook, m *internalv1.Member
 
 // checkSuccession makes a new node wait for the name of a dead member while that member's removal would give up view state.
 func (l *leadership) checkSuccession(m *internalv1.Member) error {
-	_, err := checkViewLoss(l.c.State(), l.outlook(), m, false)
+	_, err := checkViewLoss(l.c.State(), l.observe(), m, false)
 	if fault.ReasonOf(err) != ReasonLastViewCopy {
 		return err
 	}
 	return fault.New(fault.Unavailable, "this node would replace the member of the same name, but %v (millrace cluster remove %s --force)", err, m.Name).WithReason(ReasonLastViewCopy)
 }
 
-// replicaNeeds returns outlook.needs. The caller holds mu.
+// replicaNeeds returns observations.needs. The caller holds mu.
 func (l *leadership) replicaNeeds(st *internalv1.ClusterState) map[string]*internalv1.ReplicaNeeds {
 	out := make(map[string]*internalv1.ReplicaNeeds, len(st.Members))
 	unknown := &internalv1.ReplicaNeeds{}

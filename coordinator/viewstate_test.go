@@ -34,14 +34,15 @@ func TestMoveWaitsForViewState(t *testing.T) {
 			expect("before the new primary reports", "b", "a", "b")
 			if ending == "fetched after a restart" || ending == "gone" {
 				next := catalog.ClonePartition(r.st.Partitions[0])
-				next.InSync, r.o.down["a"] = []string{"b"}, true
+				next.InSync = []string{"b"}
+				r.set("a", stateDown)
 				r.do(setPartition(&internalv1.PartitionChange{Config: next, ExpectedEpoch: next.Epoch}))
 			}
 			r.o.needs["b"] = &internalv1.ReplicaNeeds{Index: r.st.Index, Replicas: []*internalv1.NeededReplica{{Node: "a"}}}
 			expect("while the new primary needs the old one", "b", "a", "b")
 			switch ending {
 			case "gone":
-				r.o.gone["a"] = true
+				r.set("a", stateGone)
 				expect("while the old primary is gone", "b", "a", "b")
 				r.do(&internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: "a", Force: true}}})
 			default:

@@ -84,7 +84,7 @@ func TestSuccessor(t *testing.T) {
 	}}}}
 	p := &internalv1.PartitionConfig{Id: 3, Primary: "a", Replicas: []string{"a", "b", "c", "d"}, InSync: []string{"a", "b", "c", "d"}}
 	for _, c := range []struct{ behind, want string }{{"", "c"}, {"c", "d"}, {"cd", "b"}, {"b", "c"}, {"bcd", "c"}} {
-		o := &outlook{down: map[string]bool{"a": true}, progress: map[progressKey]*internalv1.ReplicaProgress{}}
+		o := &observations{members: map[string]memberHealth{"a": {state: stateDown}}, progress: map[progressKey]*internalv1.ReplicaProgress{}}
 		for _, id := range c.behind {
 			o.progress[progressKey{3, string(id)}] = &internalv1.ReplicaProgress{ViewsBehind: true}
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
@@ -44,8 +45,13 @@ type Config struct {
 	Name string   // label; default: the host name and the gRPC port
 	Zone string   // failure domain; replicas of a partition are spread over zones
 
+	Weight       float64       // the node's share of the partitions, relative to the other nodes
+	ReplaceAfter time.Duration // how long a node may be down before its replicas are rebuilt; the leader's setting applies
+
 	Partitions int // partitions of a cluster that is bootstrapped here, 1 to 4096; millrace cluster grow adds more
 	Replicas   int // target replication factor of a cluster that is bootstrapped here, 1 to 7
+
+	AddsPartitions bool // a cluster that is bootstrapped here adds partitions as nodes join
 
 	ConsoleHosts []string // host names under which the console is served, besides localhost, IP addresses and the machine's name
 
@@ -94,7 +100,7 @@ type Config struct {
 	MaxStaleness      time.Duration // maximum age of a result while no ticks arrive
 	StatementTimeout  time.Duration // how long a statement waits for its tick before it gives up
 	CopyRate          int64         // bytes per second for copying replicas to other nodes; 0: no limit
-	CopiesPerNode     int           // partitions that a node copies concurrently; up to eight if they are small
+	CopiesPerNode     int           // partitions that a node copies concurrently; up to 32 if they are small
 	CompactBytes      int64         // size at which a table's log in one partition is compacted; 0: never
 	JoinFilterRows    int64         // from which a relation is scanned after those whose join keys can filter it; tests lower it
 	SpreadRows        int64         // scanned rows from which joins and groupings use all nodes; tests lower it
@@ -131,7 +137,7 @@ const DefaultKafka = "127.0.0.1:9092"
 func DefaultConfig() Config {
 	return Config{
 		Listen: "127.0.0.1:7070", Gossip: "127.0.0.1:7071", HTTP: "127.0.0.1:7080", TraceShare: 0.01,
-		Partitions: 8, Replicas: 3,
+		Partitions: 8, Replicas: 3, Weight: 1, ReplaceAfter: coordinator.DefaultConfig().Detection.ReplaceAfter,
 		MaxRecordBytes: 8 << 20, MaxMessageBytes: 16 << 20, MaxConnections: 10_000, MaxPGConnections: 10_000, MaxKafkaConnections: 10_000,
 		CompactBytes:   partition.DefaultConfig().CompactBytes,
 		ColumnFileRows: 16384,
@@ -251,6 +257,12 @@ func (c Config) Validate() error {
 	}
 	if c.CopyRate < 0 || c.CopyRate > 0 && c.CopyRate < 64<<10 {
 		return fault.New(fault.Invalid, "--copy-rate %d: use 64 KiB per second or more, or 0 for no limit", c.CopyRate)
+	}
+	if !(c.Weight >= 0.001 && c.Weight <= 1000) { // also NaN
+		return fault.New(fault.Invalid, "--weight %v: use 0.001 to 1000", c.Weight)
+	}
+	if c.ReplaceAfter < time.Second {
+		return fault.New(fault.Invalid, "--replace-after %v: use at least 1s", c.ReplaceAfter)
 	}
 	if c.CopiesPerNode < 1 || c.CopiesPerNode > 64 {
 		return fault.New(fault.Invalid, "--copies %d: use 1 to 64", c.CopiesPerNode)

@@ -78,7 +78,7 @@ func (n *Node) composeEngine() (err error) {
 		n.applied.Changed.Ring()
 	})
 	n.readiness = &monitor.Readiness{Applied: &n.applied, Coord: n.coord, Startup: n.views, LogStore: n.stores.log}
-	n.loops = append(n.loops, n.host.Run, n.runtime.Run, n.views.run, n.governor.Run, n.avro.Run, n.tracer.Export,
+	n.loops = append(n.loops, n.host.Run, n.runtime.Run, n.views.run, n.governor.Run, n.avro.Run, n.tracer.Export, n.measureVitals,
 		func(ctx context.Context) error { return n.stores.explain(n.coord.Run(ctx)) },
 		func(ctx context.Context) error { return n.stores.watch(ctx, n.applied.HasPeers) },
 		func(ctx context.Context) error { return n.stores.refreshStamp(ctx, n.id, n.coord.Applied) },
@@ -105,6 +105,8 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 		return nil, err
 	}
 	cfg.Name, cfg.Zone, cfg.GRPC, cfg.HTTP = n.name(), n.cfg.Zone, grpcAddress, httpAddress
+	cfg.Weight, cfg.AddsPartitions = n.cfg.Weight, n.cfg.AddsPartitions
+	cfg.Detection.ReplaceAfter, cfg.Detection.AbsentAfter = n.cfg.ReplaceAfter, min(cfg.Detection.AbsentAfter, n.cfg.ReplaceAfter)
 	cfg.Encrypted = n.cfg.Encryption.Enabled()
 	cfg.Join, cfg.Partitions, cfg.Replicas = n.cfg.Join, n.cfg.Partitions, n.cfg.Replicas
 	cfg.Moves.CopiesPerNode, cfg.Moves.QuickCopies = n.cfg.CopiesPerNode, max(cfg.Moves.QuickCopies, n.cfg.CopiesPerNode)
@@ -281,7 +283,10 @@ func (n *Node) load() coordinator.Load {
 	out := coordinator.Load{
 		Appends: l.Appends, AppendBytes: l.AppendBytes, PendingAppends: uint64(max(l.PendingAppends, 0)), PendingBytes: uint64(max(l.PendingBytes, 0)), CommitTime: l.CommitTime,
 		TicksBehind: uint32(n.runtime.Delay() / coordinator.DefaultConfig().Ticks.Fast),
-		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Count() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(), Unreached: n.host.Unreached(),
+		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Count() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(),
+	}
+	if v := n.vitals.Load(); v != nil {
+		out.Vitals = *v
 	}
 	out.Latencies = n.host.FollowerLatencies()
 	out.Needs = n.runtime.Recovery().ReplicaNeeds() // before Shipped, which must be at least as new

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -86,6 +87,7 @@ type Node struct {
 	scope   *lifetime.Scope
 	applied catalogcache.Applied
 	chores  chores.Clock
+	vitals  atomic.Pointer[coordinator.Vitals] // nil until they are first measured
 	metrics *monitor.Metrics
 	tracer  trace.Recorder
 

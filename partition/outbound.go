@@ -57,8 +57,7 @@ type link struct {
 	copy  []linkItem  // NextCopy may; marked as CopyQueued
 	short atomic.Bool // the node's disk is nearly full
 	up    bool
-	since time.Time // it is up, or isn't
-	ended bool      // takes nothing any more
+	ended bool // takes nothing any more
 
 	running sync.WaitGroup
 
@@ -101,7 +100,7 @@ func (o *outbound) reconcile(wanted map[ids.NodeID]bool) {
 			continue
 		}
 		ctx, cancel := context.WithCancel(o.ctx)
-		k := &link{set: o, node: node, cancel: cancel, since: time.Now(), notify: make(chan struct{}, 1), notifyCopy: make(chan struct{}, 1)}
+		k := &link{set: o, node: node, cancel: cancel, notify: make(chan struct{}, 1), notifyCopy: make(chan struct{}, 1)}
 		o.byNode[node] = k
 		before := o.closed[node]
 		delete(o.closed, node)
@@ -122,23 +121,6 @@ func (o *outbound) get(node ids.NodeID) *link {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return o.byNode[node]
-}
-
-// unreachedFor is how long a node must be unreachable before it is reported. By then, the coordinator knows whether it is down.
-const unreachedFor = 5 * time.Second
-
-// unreached implements Host.Unreached.
-func (o *outbound) unreached() (out []ids.NodeID) {
-	o.mu.RLock()
-	defer o.mu.RUnlock()
-	for node, k := range o.byNode {
-		k.mu.Lock()
-		if !k.up && time.Since(k.since) >= unreachedFor {
-			out = append(out, node)
-		}
-		k.mu.Unlock()
-	}
-	return out
 }
 
 // connect reports the reachable peers to a new primary. The caller holds the replica's lock, so a link that changes meanwhile reports afterwards.
@@ -258,7 +240,7 @@ func (k *link) setShort(short bool) {
 func (k *link) setUp(up bool) {
 	k.mu.Lock()
 	if up != k.up {
-		k.up, k.since = up, time.Now()
+		k.up = up
 	}
 	k.mu.Unlock()
 	k.setShort(false) // until it says so

@@ -87,6 +87,3 @@ func (h *Host) LogEnds(ctx context.Context, node ids.NodeID, partitions []ids.Pa
 	}
 	return out, nil
 }
-
-// Unreached returns the nodes that have been unreachable for some seconds, among those with replicas of partitions whose primary is here.
-func (h *Host) Unreached() []ids.NodeID { return h.outbound.unreached() }

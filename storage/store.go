@@ -262,6 +262,9 @@ func (s *Store) Room() error { return s.space.room() }
 // Short tells whether Room would refuse, for who only wants to know: it isn't counted as a refusal.
 func (s *Store) Short() bool { return s.space.short() }
 
+// Space returns the free bytes of the disk when they were last checked, or 0 if they are unknown, and the mark below which Room refuses.
+func (s *Store) Space() (free, mark uint64) { return s.space.free.Load(), s.space.mark }
+
 // Tight reports whether free space is below twice the mark at which Room refuses. Data that has a copy elsewhere should be removed then.
 func (s *Store) Tight() bool { return s.space.tight() }
 

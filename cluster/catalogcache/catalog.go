@@ -103,7 +103,7 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 		if !s.ForQueue {
 			changelogs[s.ChangelogOf] = s.Stream.Name
 		}
-		c.addStream(s)
+		c.addStream(s, prev)
 	}
 	for _, v := range st.Views {
 		if err := c.addView(v, changelogs[v.Id], prev); err != nil {
@@ -135,9 +135,16 @@ func sequencesOf(st *internalv1.ClusterState) map[string]*internalv1.SequenceDef
 // isNamedStream reports whether statements find a stream by its name. A table is found through its rows.
 func isNamedStream(s *internalv1.StreamDef) bool { return len(s.Stream.PrimaryKey) == 0 && !IsLane(s) }
 
-func (c *Snapshot) addStream(s *internalv1.StreamDef) {
+// addStream adds a stream. It shares the object with prev, which may be nil, if nothing that it is derived from has changed.
+func (c *Snapshot) addStream(s *internalv1.StreamDef, prev *Snapshot) {
 	if c.Streams[ids.StreamID(s.Stream.Id)] = s; !isNamedStream(s) {
 		return
+	}
+	if prev != nil && prev.Streams[ids.StreamID(s.Stream.Id)] == s && s.Stream.Log == 0 {
+		if o := prev.ByName[s.Stream.Name]; o != nil && o.Stream == s.Stream && o.Functions == c.functions.all && o.Schema == c.schema(s.Stream.Name) {
+			c.ByName[s.Stream.Name] = o
+			return
+		}
 	}
 	o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Configs: s.Configs, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
 	o.LaterFunctions = laterFunctions(s)
@@ -213,17 +220,20 @@ func (c *Snapshot) setPolicy(prev *Snapshot) {
 
 // remember tells views what the names in their texts mean that mean something else by now.
 func (c *Snapshot) remember() {
-	byID := make(map[uint64]*sql.Object, len(c.ByName))
-	for _, o := range c.ByName {
-		byID[o.ID] = o
-	}
+	byID := sync.OnceValue(func() map[uint64]*sql.Object { // most catalogs have no such view
+		all := make(map[uint64]*sql.Object, len(c.ByName))
+		for _, o := range c.ByName {
+			all[o.ID] = o
+		}
+		return all
+	})
 	reads := func(o *sql.Object, then []*internalv1.Former) {
 		if o == nil || len(then) == 0 {
 			return
 		}
 		o.Reads = make(map[string]sql.Former, len(then))
 		for _, f := range then {
-			if read := byID[f.Object]; read != nil {
+			if read := byID()[f.Object]; read != nil {
 				o.Reads[f.Name] = sql.Former{Object: read, Columns: int(f.Columns)}
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -83,9 +84,16 @@ func (a *Applied) HasPeers() bool {
 	return members > 1
 }
 
-// Owns reports whether a node runs the background task with the given key, which belongs to the primary of the partition that the key hashes
-// to. Just after a failover two nodes may both believe that they own a task, so tasks must fence each other.
-func (c *Snapshot) Owns(node ids.NodeID, key string) bool {
-	primary, ok := c.Primary(ring.Partition([]byte(key), c.OriginalPartitions()))
-	return ok && primary == node
+// Owner returns the node that runs the background task with the given key, which is the primary of the partition that the key hashes to. Just after a
+// failover or a growth, two nodes may both believe that they own a task, so tasks must fence each other.
+func (c *Snapshot) Owner(key string) ids.NodeID {
+	partitions := c.Partitions()
+	if !catalog.Upgraded(c.State) { // all nodes must agree
+		partitions = c.OriginalPartitions()
+	}
+	primary, _ := c.Primary(ring.Partition([]byte(key), partitions))
+	return primary
 }
+
+// Owns reports whether a node is the Owner of a key.
+func (c *Snapshot) Owns(node ids.NodeID, key string) bool { return node != "" && c.Owner(key) == node }

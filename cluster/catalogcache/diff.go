@@ -45,7 +45,7 @@ func (c *Snapshot) withDiff(st *internalv1.ClusterState, d catalog.Diff) (*Snaps
 	}
 	next.removeDropped(d) // first, because a new object may have the name of a dropped one
 	for _, s := range d.CreatedStreams {
-		next.addStream(s)
+		next.addStream(s, nil)
 	}
 	for _, v := range d.CreatedViews {
 		if err := next.addView(v, "", nil); err != nil {

@@ -65,6 +65,14 @@ func (c *tickClock) Lag(done ids.Tick) time.Duration {
 	return lag
 }
 
+// ClosedBefore returns the tick that was open some time ago, or the newest closed tick if that one is still open.
+func (c *tickClock) ClosedBefore(ago time.Duration) ids.Tick {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	earlier := ids.Tick(max(ago-time.Since(c.arrived), 0).Microseconds())
+	return min(c.closed, c.last-min(earlier, c.last))
+}
+
 // Newest returns the newest tick that this node has heard of, and the Raft index that came with it.
 func (c *tickClock) Newest() (ids.Tick, uint64) {
 	c.mu.Lock()

@@ -1,6 +1,7 @@
 package commits
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -114,7 +116,7 @@ const preferredTries = 32
 // newID returns a transaction's ID, whose coordinator is this node if it leads any partition. It prefers the partition of the previous ID, because
 // concurrent decisions in one partition share a write.
 func (s *Server) newID(ctx context.Context) (uint64, error) {
-	var id, local uint64
+	var id, local, remote uint64
 	var at ids.PartitionID
 	// Most nodes lead their share of the partitions, so a few tries find a local one.
 	for try := 0; try < preferredTries || local == 0 && try < 4*len(s.State().GetMembers()); try++ {
@@ -123,14 +125,18 @@ func (s *Server) newID(ctx context.Context) (uint64, error) {
 		switch {
 		case err != nil:
 			return 0, err
+		case !catalog.HasQuorum(s.State(), s.State().Partitions[p]): // the decision would have to wait for it
+			continue
 		case node == s.Self && uint32(p) == s.preferred.Load():
 			return id, nil
 		case node == s.Self:
 			local, at = id, p
+		default:
+			remote = id
 		}
 	}
 	if local == 0 {
-		return id, nil
+		return cmp.Or(remote, id), nil
 	}
 	s.preferred.Store(uint32(at))
 	return local, nil

@@ -68,6 +68,7 @@ type peerUse struct {
 type peerConn struct {
 	address string
 	conn    *grpc.ClientConn
+	loss    lossMeter // guarded by Pool.mu
 }
 
 // Configure updates the members' addresses and closes outdated connections.
@@ -129,21 +130,36 @@ func (p *Pool) conn(use peerUse) (grpc.ClientConnInterface, error) {
 	if use.queries {
 		window = queryWindowBytes
 	}
-	conn, err := Dial(p.dialer, p.stamp, address, p.maxMessage, window)
+	c := &peerConn{address: address}
+	var err error
+	c.conn, err = dial(p.dialer, p.stamp, address, p.maxMessage, window, func(socket net.Conn) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		c.loss.socket, c.loss.sent, c.loss.lost = socket, 0, 0
+	})
 	if err != nil {
 		return nil, fault.Wrap(fault.Unavailable, err, "node %s at %s", node, address)
 	}
-	p.conns[use] = &peerConn{address: address, conn: conn}
-	return conn, nil
+	p.conns[use] = c
+	return c.conn, nil
 }
 
 // Dial returns a connection to a node whose streams have the given flow-control window. It ignores HTTPS_PROXY, which is meant for external
 // systems. stamp adds this node's history to each call.
 func Dial(dialer *certs.Dialer, stamp grpc.DialOption, address string, maxMessage, window int) (*grpc.ClientConn, error) {
+	return dial(dialer, stamp, address, maxMessage, window, func(net.Conn) {})
+}
+
+// dial is Dial, and passes each new network connection to connected.
+func dial(dialer *certs.Dialer, stamp grpc.DialOption, address string, maxMessage, window int, connected func(net.Conn)) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer does the TLS handshake, because it may fall back to plaintext
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return dialer.Dial(ctx, addr, certs.ProtocolGRPC)
+			socket, err := dialer.Dial(ctx, addr, certs.ProtocolGRPC)
+			if err == nil {
+				connected(socket)
+			}
+			return socket, err
 		}),
 		grpc.WithNoProxy(),
 		stamp,

@@ -58,7 +58,7 @@ func (a *anyRows) gather(ctx context.Context, gw *Gateway, p *plan.Plan, snap *S
 		part ids.PartitionID
 	}
 	var places []place
-	for node, parts := range snap.nodes {
+	for node, parts := range snap.nodesOf(gw.catalog(), &p.Stages[0]) {
 		for _, part := range parts {
 			places = append(places, place{node, part})
 		}

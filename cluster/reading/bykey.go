@@ -37,7 +37,7 @@ func (gw *Gateway) ConfirmedSnapshot(ctx context.Context, o *sql.Object, tick, m
 	case o.Kind == syntax.ObjectTable:
 		shared = gw.sharedTableSnapshot(ctx, o)
 	default:
-		shared = gw.sharedViewSnapshot(o, mustSee)
+		shared = gw.sharedViewSnapshot(ctx, o, mustSee)
 	}
 	if shared == nil {
 		return nil
@@ -47,25 +47,22 @@ func (gw *Gateway) ConfirmedSnapshot(ctx context.Context, o *sql.Object, tick, m
 	return &snap
 }
 
-// SnapshotAt returns a snapshot for reading rows of a table by key, at a tick that all partitions have reached or soon will. It asks no other node, so
-// only the read discovers a partition that has moved. It returns nil if this node may be cut off, or the table did not have these rows at that tick.
-func (gw *Gateway) SnapshotAt(ctx context.Context, table *sql.Object, tick ids.Tick) *Snapshot {
+// SnapshotAt returns a snapshot for reading rows of a table or view by key, at a tick that all partitions have reached or soon will. It asks no other node, so
+// only the read discovers a partition that has moved. It returns nil if this node may be cut off, or the relation did not have these rows at that tick.
+func (gw *Gateway) SnapshotAt(ctx context.Context, o *sql.Object, tick ids.Tick) *Snapshot {
 	c := gw.catalog()
-	def := c.Views[ids.StreamID(table.ID)]
-	if def == nil || def.ReplacedBy != 0 || table.Kind != syntax.ObjectTable || tick < ids.Tick(def.CreatedTick) || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
+	def := c.Views[ids.StreamID(o.ID)]
+	if def == nil || def.ReplacedBy != 0 || tick < ids.Tick(max(def.CreatedTick, def.PatchedTick)) || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
 		return nil
 	}
-	if first, err := gw.applied.SwapTick(ctx, table.ID); err != nil || tick < first {
+	if first, err := gw.applied.SwapTick(ctx, o.ID); err != nil || tick < first {
 		return nil
 	}
-	snap := &Snapshot{Tick: tick, nodes: map[ids.NodeID][]ids.PartitionID{}, unasked: true, maxStaleness: gw.cfg.MaxStaleness}
-	for _, p := range c.State.Partitions {
-		if p.Primary == "" {
-			return nil
-		}
-		snap.nodes[ids.NodeID(p.Primary)] = append(snap.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
+	nodes, err := gw.primaries(c)
+	if err != nil {
+		return nil
 	}
-	return snap
+	return &Snapshot{Tick: tick, nodes: nodes, unasked: true, maxStaleness: gw.cfg.MaxStaleness}
 }
 
 // KeyedRelation returns the relation of which a plan reads nothing but one row by its whole key, if ConfirmedSnapshot can serve that read. Otherwise

@@ -23,7 +23,7 @@ func (gw *Gateway) EventTimes(ctx context.Context, stream *streamv1.Stream, tick
 		return nil, err
 	}
 	highest := map[uint32]int64{}
-	err = askEach(ctx, snap.nodes, func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.EventTimesResponse, error) {
+	err = askEach(ctx, snap.nodesWith(gw.catalog(), stream.Id), func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.EventTimesResponse, error) {
 		req := &internalv1.EventTimesRequest{Stream: stream.Id, Partitions: parts, Tick: uint64(tick)}
 		if node == gw.self {
 			return gw.local.EventTimes(ctx, req)

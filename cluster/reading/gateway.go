@@ -25,8 +25,6 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/views"
-	"github.com/millrace/millrace/views/progress"
 )
 
 // Input is a stream or view that a plan scans.
@@ -35,6 +33,9 @@ type Input struct {
 	View   bool
 	Name   string
 	AsOf   ids.Tick // the tick that it is read at; 0: the statement's
+
+	row   ids.PartitionID // with inOne, the only partition that is read; see RowInputs
+	inOne bool
 }
 
 // InputsOf returns what a plan scans, but for PostgreSQL's catalog.
@@ -55,7 +56,8 @@ type Snapshot struct {
 	Tick     ids.Tick
 	Alone    bool     // this node reads everything itself, as the others don't answer
 	unclosed ids.Tick // a read at it sees what the inputs' nodes have acknowledged, but for the last moment; 0: any does
-	nodes    map[ids.NodeID][]ids.PartitionID
+	nodes    placement
+	streams  []narrowStream // the inputs of which only some partitions are scanned
 
 	maxStaleness time.Duration // of the tick, when it was picked
 
@@ -106,6 +108,7 @@ type Gateway struct {
 	local   *Partitions
 	workers *workers // shared with local, through which other nodes send rows to this node's workers
 
+	cached  atomic.Pointer[cachedPrimaries]
 	reached reachedTicks
 	zoned   zoneCounts
 	shared  sharedSnapshots
@@ -114,118 +117,9 @@ type Gateway struct {
 
 func (gw *Gateway) catalog() *catalogcache.Snapshot { return gw.applied.Current.Load() }
 
-// Reached returns the newest tick at which the primaries can read an input now. Unlike Readable, it does not retry.
-func (gw *Gateway) Reached(ctx context.Context, in Input) (ids.Tick, error) {
-	snap, err := gw.tryReadable(ctx, []Input{in}, 0)
-	if err != nil {
-		return 0, err
-	}
-	return snap.Tick, nil
-}
-
-func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.Tick) (*Snapshot, error) {
-	c := gw.catalog()
-	for _, in := range inputs {
-		if id := ids.StreamID(in.Object); id != 0 && c.Streams[id] == nil && c.Views[id] == nil {
-			return nil, WasReplaced(in.Name) // or dropped: planning again tells
-		}
-		if in.AsOf == 0 {
-			continue
-		}
-		if first := catalog.ErasedBefore(c.State, c.Views[ids.StreamID(in.Object)]); in.AsOf < first {
-			return nil, fault.SQL(fault.NotFound, "72000", "%q can no longer be read as of tick %d, because rows were erased at tick %d", in.Name, in.AsOf, first).
-				WithReason(views.ReasonTickNotRetained)
-		}
-	}
-	if len(c.State.Partitions) == 0 {
-		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet")
-	}
-	// The tick may also be used for other inputs, later in a transaction, so it must never be a sub-tick; see views.TickStep.
-	minTick = progress.WholeTick(minTick)
-	snap := &Snapshot{nodes: map[ids.NodeID][]ids.PartitionID{}}
-	for _, p := range c.State.Partitions {
-		if p.Primary == "" {
-			return nil, fault.New(fault.Unavailable, "partition %d currently has no primary", p.Id)
-		}
-		snap.nodes[ids.NodeID(p.Primary)] = append(snap.nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
-	}
-	var mu sync.Mutex
-	err := snap.eachInput(ctx, inputs, func(ctx context.Context, node ids.NodeID, in Input) error {
-		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(minTick), Oldest: in.View && in.AsOf > 0})
-		if err != nil {
-			return err
-		}
-		if !samePartitions(resp.Partitions, snap.nodes[node]) || int(resp.PartitionCount) > c.Partitions() {
-			return fault.New(fault.NotPrimary, "partitions have moved")
-		}
-		if in.AsOf > 0 && in.View && uint64(in.AsOf) < resp.OldestTick {
-			return NotRetained(in, ids.Tick(resp.OldestTick))
-		}
-		mu.Lock()
-		if resp.Tick != 0 && (snap.Tick == 0 || ids.Tick(resp.Tick) < snap.Tick) { // 0: the view has no partition there
-			snap.Tick = ids.Tick(resp.Tick)
-		}
-		snap.unclosed = max(snap.unclosed, ids.Tick(resp.UnclosedTick))
-		mu.Unlock()
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	snap.Tick -= snap.Tick % progress.TickStep
-	return snap, nil
-}
-
-// eachInput calls f concurrently for each node and input, and returns the first error.
-func (snap *Snapshot) eachInput(ctx context.Context, inputs []Input, f func(context.Context, ids.NodeID, Input) error) error {
-	if len(snap.nodes) == 1 && len(inputs) == 1 { // a goroutine would cost as much as a lookup by key
-		for node := range snap.nodes {
-			return f(ctx, node, inputs[0])
-		}
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	for node := range snap.nodes {
-		for _, in := range inputs {
-			g.Go(func() error { return f(ctx, node, in) })
-		}
-	}
-	return g.Wait()
-}
-
-// NotRetained says that a view can't be read as of the tick that was asked for.
-func NotRetained(in Input, oldest ids.Tick) error {
-	return fault.SQL(fault.NotFound, "72000", "%q can no longer be read as of tick %d; the oldest available tick is %d (%s); use WITH (history = '...') to keep more history in a view",
-		in.Name, in.AsOf, oldest, time.UnixMicro(int64(oldest)).UTC().Format("2006-01-02 15:04:05.000000Z07")).WithReason(views.ReasonTickNotRetained)
-}
-
-// AskProgress asks a node how far the partitions are that it leads.
-func (gw *Gateway) AskProgress(ctx context.Context, node ids.NodeID, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
-	if node == gw.self {
-		return gw.local.Progress(ctx, req)
-	}
-	client, err := gw.QueryClient(node)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := client.Progress(ctx, req)
-	return resp, fault.FromGRPC(err)
-}
-
 // QueryClient returns what asks another node.
 func (gw *Gateway) QueryClient(node ids.NodeID) (internalv1.QueryClient, error) {
 	return queryClient(gw.peers, node)
-}
-
-func samePartitions(got []uint32, want []ids.PartitionID) bool {
-	if len(got) != len(want) {
-		return false
-	}
-	for i := range got {
-		if ids.PartitionID(got[i]) != want[i] {
-			return false
-		}
-	}
-	return true
 }
 
 // Query runs an ad-hoc plan at the snapshot's tick. emit gets the result in parts, in order, and must not keep them. When

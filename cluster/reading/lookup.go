@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
@@ -86,11 +87,29 @@ func (gw *Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, r *Lo
 		return found, err
 	}
 	req.wait = true
+	if snap.MustSee != 0 && r.relation.Kind != syntax.ObjectTable {
+		return gw.awaitViewRow(ctx, c, node, r, req)
+	}
 	err = gw.firstTry(ctx, snap, func(ctx context.Context) (err error) {
 		found, err = gw.fetchFrom(ctx, c, node, r, req)
 		return err
 	})
 	return found, err
+}
+
+// awaitViewRow is fetchFrom for a view that has not reached the tick of a confirmed snapshot. It waits only as long as any read does for recent writes.
+func (gw *Gateway) awaitViewRow(ctx context.Context, c *catalogcache.Snapshot, node ids.NodeID, r *Lookup, req rowRequest) (found bool, err error) {
+	wait, cancel := context.WithTimeout(ctx, recentWritesTimeout)
+	defer cancel()
+	if found, err = gw.fetchFrom(wait, c, node, r, req); !errors.Is(err, errNoLookup) {
+		return found, err
+	}
+	if wait.Err() != nil {
+		slot := gw.shared.slot(r.relation)
+		slot.lagged.Store(new(time.Now()))
+		slot.ready.Store(nil)
+	}
+	return false, ErrRowChanged
 }
 
 // fetchFrom makes one attempt of fetchRow. It reports all errors but ErrRowChanged as errNoLookup.

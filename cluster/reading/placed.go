@@ -20,7 +20,7 @@ func (snap *Snapshot) nodesOf(c *catalogcache.Snapshot, s *plan.Stage) map[ids.N
 	scan := s.Ops[LeafOf(s)].Scan
 	wanted, some := placedIn(c, scan)
 	if !some {
-		return WithinView(c, snap.nodes, scan.Object)
+		return snap.nodesWith(c, scan.Object)
 	}
 	out := map[ids.NodeID][]ids.PartitionID{}
 	for node, parts := range snap.nodes {

@@ -63,8 +63,29 @@ type Partitions struct {
 
 func (pr *Partitions) catalog() *catalogcache.Snapshot { return pr.applied.Current.Load() }
 
-// Progress is Progress, for this node's own statements too.
-func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
+// Progress answers a request for the progress of one or more objects, from this node or another.
+func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequest) (resp *internalv1.ProgressResponse, err error) {
+	if len(req.More) == 0 {
+		return pr.progressOf(ctx, req)
+	}
+	// Waiting for a view gives it priority, so all waits begin at once.
+	g, ctx := errgroup.WithContext(ctx)
+	answers := make([]*internalv1.ProgressResponse, 1+len(req.More))
+	for i, one := range append([]*internalv1.ProgressRequest{req}, req.More...) {
+		g.Go(func() (err error) {
+			answers[i], err = pr.progressOf(ctx, one)
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	answers[0].More = answers[1:]
+	return answers[0], nil
+}
+
+// progressOf is Progress for one object.
+func (pr *Partitions) progressOf(ctx context.Context, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
 	if len(req.Replicas) > 0 {
 		return pr.replicaProgress(req)
 	}
@@ -76,7 +97,7 @@ func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequ
 		}
 		parts = parts[:0]
 		for _, p := range c.State.Partitions {
-			if ids.NodeID(p.Primary) == pr.self {
+			if _, asked := slices.BinarySearch(req.Partitions, p.Id); ids.NodeID(p.Primary) == pr.self && (asked || len(req.Partitions) == 0) {
 				parts = append(parts, ids.PartitionID(p.Id))
 			}
 		}

@@ -2,7 +2,6 @@ package reading
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,7 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/views/progress"
 )
 
 // Finding a snapshot costs more than reading one row, so the statements by key of all sessions share one for each table or view. Its age cannot make
@@ -20,8 +19,8 @@ import (
 const (
 	// tableSnapshotReuse is how long statements share the snapshot of a table.
 	tableSnapshotReuse = 4 * time.Millisecond
-	// viewSnapshotReuse is how long they share that of a view, from the moment at which Readable began. Readable waits for writes that are this much
-	// younger than aMoment, so that the last of these statements still sees all that it must.
+	// viewSnapshotReuse is how long they share that of a view. Its tick includes writes that are this much younger than aMoment, so that the last of
+	// these statements still sees all that it must.
 	viewSnapshotReuse = 15 * time.Millisecond
 	// maxSharedAge bounds the age of a shared tick. An older one belongs to a relation that lags, so many of its rows have changed since.
 	maxSharedAge = time.Second
@@ -31,8 +30,8 @@ const (
 type sharedSnapshots [64]snapshotSlot
 
 type snapshotSlot struct {
-	ready   atomic.Pointer[sharedSnapshot]
-	pending atomic.Pointer[sharedSnapshot] // of a view: the last one that a statement has begun to find
+	ready  atomic.Pointer[sharedSnapshot]
+	lagged atomic.Pointer[time.Time] // when a lookup last waited in vain for a view to reach its tick
 }
 
 func (s *sharedSnapshots) slot(o *sql.Object) *snapshotSlot { return &s[o.ID%uint64(len(s))] }
@@ -41,8 +40,7 @@ type sharedSnapshot struct {
 	catalog  *catalogcache.Snapshot
 	relation *sql.Object
 	expires  time.Time
-	snapshot *Snapshot     // must not be modified
-	found    chan struct{} // of a view: closed when snapshot has been set, or stays nil
+	snapshot *Snapshot // must not be modified
 }
 
 // serves reports whether s, which may be nil, can be used for a relation now.
@@ -67,46 +65,27 @@ func (gw *Gateway) sharedTableSnapshot(ctx context.Context, table *sql.Object) *
 	return s.snapshot
 }
 
-// ShareSnapshot returns the result of find, which calls Readable for a result of KeyedRelation. A view's row can depend on any write, so its tick
-// must come from all primaries. Other statements on the same view may therefore use that result.
-func (gw *Gateway) ShareSnapshot(view *sql.Object, find func() (*Snapshot, error)) (*Snapshot, error) {
-	if view.Kind == syntax.ObjectTable {
-		return find()
-	}
-	s := &sharedSnapshot{catalog: gw.catalog(), relation: view, expires: time.Now().Add(viewSnapshotReuse), found: make(chan struct{})}
-	defer close(s.found)
-	slot := gw.shared.slot(view)
-	slot.pending.Store(s)
-	snap, err := find()
-	if err == nil && !snap.Alone && gw.applied.TickAge(snap.Tick) <= maxSharedAge-viewSnapshotReuse {
-		s.snapshot = &Snapshot{Tick: snap.Tick, nodes: maps.Clone(snap.nodes), unasked: true, maxStaleness: gw.cfg.MaxStaleness}
-		slot.ready.Store(s)
-	}
-	return snap, err
-}
-
-// sharedViewSnapshot returns the snapshot from ShareSnapshot if it includes a tick, and otherwise nil.
-func (gw *Gateway) sharedViewSnapshot(view *sql.Object, mustSee ids.Tick) *Snapshot {
+// sharedViewSnapshot returns a snapshot of a view at a tick that includes mustSee and all but the most recent writes, or nil. It asks no node: the
+// row's primary waits for that tick if necessary.
+func (gw *Gateway) sharedViewSnapshot(ctx context.Context, view *sql.Object, mustSee ids.Tick) *Snapshot {
 	c, slot := gw.catalog(), gw.shared.slot(view)
-	s := slot.ready.Load()
-	if !s.serves(c, view) {
-		if s = slot.pending.Load(); !s.serves(c, view) {
-			return nil
-		}
-		// Without this wait, all concurrent lookups would call Readable.
-		select {
-		case <-s.found:
-		case <-time.After(time.Until(s.expires)): // the other statement may be waiting for a tick that this one does not need
-			return nil
-		}
+	if s := slot.ready.Load(); s.serves(c, view) && s.snapshot.Tick >= mustSee {
+		return s.snapshot
 	}
-	if s.snapshot == nil || s.snapshot.Tick < mustSee {
+	// Only Readable requests a tick for the session's own writes, and accepts an older one from a view that lags.
+	if at := slot.lagged.Load(); mustSee > gw.applied.Clock.ClosedBefore(0) || at != nil && time.Since(*at) < maxSharedAge {
 		return nil
+	}
+	s := &sharedSnapshot{catalog: c, relation: view, expires: time.Now().Add(viewSnapshotReuse)}
+	tick := max(gw.awaits(), gw.settledTick(), progress.WholeTick(mustSee))
+	if s.snapshot = gw.SnapshotAt(ctx, view, tick); s.snapshot != nil {
+		slot.ready.Store(s)
 	}
 	return s.snapshot
 }
 
-// localTick returns a recent tick at which this node can read a table in all partitions that it leads. It returns 0 if there is none.
+// localTick returns a recent tick at which this node can read a table in all partitions that it leads. If it leads none, the tick is one that the other
+// nodes have probably reached. It returns 0 if the table lags.
 func (gw *Gateway) localTick(ctx context.Context, table *sql.Object) ids.Tick {
 	c := gw.catalog()
 	if c.Views[ids.StreamID(table.ID)] == nil {
@@ -117,6 +96,9 @@ func (gw *Gateway) localTick(ctx context.Context, table *sql.Object) ids.Tick {
 		if ids.NodeID(p.Primary) == gw.self {
 			parts = append(parts, ids.PartitionID(p.Id))
 		}
+	}
+	if len(parts) == 0 || int(parts[0]) >= c.ViewWidth(table.ID) {
+		return gw.settledTick()
 	}
 	// A partition that has just moved here may have to rebuild its rows. Only Readable waits for that.
 	ctx, cancel := context.WithTimeout(ctx, apart)

@@ -13,9 +13,11 @@ func (gw *Gateway) Unchanged(ctx context.Context, snap *Snapshot, in Input, sinc
 	if snap.Alone || len(snap.nodes) == 0 || since == 0 || since > snap.Tick {
 		return false
 	}
-	for node, want := range snap.nodes {
-		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, MinTick: uint64(snap.Tick), UnchangedSince: uint64(since)})
-		if err != nil || !resp.Unchanged || !samePartitions(resp.Partitions, want) {
+	for node, want := range snap.nodesWith(gw.catalog(), in.Object) {
+		resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{
+			Object: in.Object, View: in.View, MinTick: uint64(snap.Tick), UnchangedSince: uint64(since), Partitions: PartitionNumbers(want),
+		})
+		if err != nil || !resp.Unchanged || !coversPartitions(resp.Partitions, want) {
 			return false
 		}
 	}

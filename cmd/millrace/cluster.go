@@ -22,7 +22,7 @@ func (a *app) clusterCommand() *cobra.Command {
   millrace cluster drain n2 --remove`,
 	}
 	c.AddCommand(a.upCommand(), a.statusCommand(), a.scrubCommand(), a.withKeys(a.salvageCommand()))
-	c.AddCommand(a.growCommand(), a.archiveCommand(), a.drainCommand(), a.removeCommand(), a.recoverCommand(), a.withKeys(a.recoverMajorityCommand()))
+	c.AddCommand(a.growCommand(), a.archiveCommand(), a.maintenanceCommand(), a.drainCommand(), a.removeCommand(), a.recoverCommand(), a.withKeys(a.recoverMajorityCommand()))
 	return c
 }
 
@@ -66,6 +66,15 @@ type clusterStatus struct {
 	Nodes      []nodeStatus      `json:"nodes"`
 	Partitions []partitionStatus `json:"partitions"`
 	Moves      []moveStatus      `json:"moves"`
+	Zones      []zoneStatus      `json:"zones"`
+}
+
+type zoneStatus struct {
+	Name     string  `json:"name"`
+	Nodes    uint32  `json:"nodes"`
+	Voters   uint32  `json:"voters"`
+	Survives bool    `json:"survives_loss"`
+	Risk     *string `json:"risk"`
 }
 
 type nodeStatus struct {
@@ -79,6 +88,9 @@ type nodeStatus struct {
 	Replicas  uint32 `json:"replicas"`
 	Primaries uint32 `json:"primaries"`
 	PG        string `json:"pg"`
+
+	Weight           float64 `json:"weight"`
+	MaintenanceUntil *string `json:"maintenance_until"`
 }
 
 type partitionStatus struct {
@@ -103,11 +115,14 @@ type moveStatus struct {
 func newClusterStatus(d *millracev1.DescribeResponse) clusterStatus {
 	s := clusterStatus{
 		Cluster: d.Cluster, Leader: orNull(d.Leader), Tick: d.Tick,
-		Nodes: []nodeStatus{}, Partitions: []partitionStatus{}, Moves: []moveStatus{},
+		Nodes: []nodeStatus{}, Partitions: []partitionStatus{}, Moves: []moveStatus{}, Zones: []zoneStatus{},
 	}
 	for _, n := range d.Nodes {
 		s.Nodes = append(s.Nodes, nodeStatus{Name: n.Name, GRPC: n.Grpc, Gossip: n.Gossip, HTTP: n.Http, Zone: n.Zone,
-			State: n.State, Voter: n.Voter, Replicas: n.Replicas, Primaries: n.Primaries, PG: n.Pg})
+			State: n.State, Voter: n.Voter, Replicas: n.Replicas, Primaries: n.Primaries, PG: n.Pg, Weight: n.Weight, MaintenanceUntil: orNull(maintenanceEnd(n))})
+	}
+	for _, z := range d.Zones {
+		s.Zones = append(s.Zones, zoneStatus{Name: z.Name, Nodes: z.Nodes, Voters: z.Voters, Survives: z.Risk == "", Risk: orNull(z.Risk)})
 	}
 	for _, p := range d.Partitions {
 		s.Partitions = append(s.Partitions, partitionStatus{ID: p.Id, Epoch: p.Epoch, Primary: orNull(p.Primary),
@@ -118,6 +133,14 @@ func newClusterStatus(d *millracev1.DescribeResponse) clusterStatus {
 			DoneBytes: m.DoneBytes, TotalBytes: m.TotalBytes, PerSecond: m.BytesPerSecond})
 	}
 	return s
+}
+
+// maintenanceEnd returns when a node's maintenance ends, or "".
+func maintenanceEnd(n *millracev1.Node) string {
+	if n.MaintenanceUntilUs == 0 {
+		return ""
+	}
+	return time.UnixMicro(n.MaintenanceUntilUs).UTC().Format(time.RFC3339)
 }
 
 func orNull(s string) *string {
@@ -147,6 +170,18 @@ func writeStatus(w io.Writer, d *millracev1.DescribeResponse) error {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%d\t%s\n", n.Name, n.State, orDash(n.Zone), n.Grpc, n.Gossip, n.Http, orDash(n.Pg), voter, n.Replicas, n.Primaries, orDash(n.Version))
 	}
 	t.Flush()
+	if len(d.Zones) > 0 {
+		fmt.Fprintln(w)
+		fmt.Fprintln(t, "ZONE\tNODES\tVOTERS\tSURVIVES ITS LOSS")
+		for _, z := range d.Zones {
+			survives := "yes"
+			if z.Risk != "" {
+				survives = "no: " + z.Risk
+			}
+			fmt.Fprintf(t, "%s\t%d\t%d\t%s\n", orDash(z.Name), z.Nodes, z.Voters, survives)
+		}
+		t.Flush()
+	}
 	fmt.Fprintln(w)
 	fmt.Fprintln(t, "PARTITION\tEPOCH\tPRIMARY\tREPLICAS\tIN SYNC\tSIZE")
 	for _, p := range d.Partitions {

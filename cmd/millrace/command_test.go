@@ -187,8 +187,8 @@ func description() *millracev1.DescribeResponse {
 	return &millracev1.DescribeResponse{
 		Cluster: "c-1", Leader: "n1", Tick: 1700000000000001,
 		Nodes: []*millracev1.Node{
-			{Name: "n1", Id: "i1", Grpc: "127.0.0.1:1", Gossip: "127.0.0.1:2", Http: "127.0.0.1:3", Pg: "127.0.0.1:8", State: "alive", Voter: true, Replicas: 2, Primaries: 1},
-			{Name: "n2", Id: "i2", Grpc: "127.0.0.1:4", Gossip: "127.0.0.1:5", Http: "127.0.0.1:6", Zone: "z", State: "dead"},
+			{Name: "n1", Id: "i1", Grpc: "127.0.0.1:1", Gossip: "127.0.0.1:2", Http: "127.0.0.1:3", Pg: "127.0.0.1:8", State: "alive", Voter: true, Replicas: 2, Primaries: 1, Weight: 2},
+			{Name: "n2", Id: "i2", Grpc: "127.0.0.1:4", Gossip: "127.0.0.1:5", Http: "127.0.0.1:6", Zone: "z", State: "dead", Weight: 1},
 		},
 		Partitions: []*millracev1.Partition{
 			{Id: 0, Epoch: 3, Primary: "n1", Replicas: []string{"n1", "n2"}, InSync: []string{"n1"}, EndBytes: 5000},
@@ -204,16 +204,16 @@ func TestClusterStatus(t *testing.T) {
 	n.description = description()
 	code, out, errs := n.millrace(t, "", "cluster", "status", "--json")
 	want := `{"cluster":"c-1","leader":"n1","tick":1700000000000001,"nodes":[` +
-		`{"name":"n1","grpc":"127.0.0.1:1","gossip":"127.0.0.1:2","http":"127.0.0.1:3","zone":"","state":"alive","voter":true,"replicas":2,"primaries":1,"pg":"127.0.0.1:8"},` +
-		`{"name":"n2","grpc":"127.0.0.1:4","gossip":"127.0.0.1:5","http":"127.0.0.1:6","zone":"z","state":"dead","voter":false,"replicas":0,"primaries":0,"pg":""}],` +
+		`{"name":"n1","grpc":"127.0.0.1:1","gossip":"127.0.0.1:2","http":"127.0.0.1:3","zone":"","state":"alive","voter":true,"replicas":2,"primaries":1,"pg":"127.0.0.1:8","weight":2,"maintenance_until":null},` +
+		`{"name":"n2","grpc":"127.0.0.1:4","gossip":"127.0.0.1:5","http":"127.0.0.1:6","zone":"z","state":"dead","voter":false,"replicas":0,"primaries":0,"pg":"","weight":1,"maintenance_until":null}],` +
 		`"partitions":[{"id":0,"epoch":3,"primary":"n1","replicas":["n1","n2"],"in_sync":["n1"],"end_bytes":5000},` +
-		`{"id":1,"epoch":4,"primary":null,"replicas":[],"in_sync":[],"end_bytes":0}],"moves":[]}` + "\n"
+		`{"id":1,"epoch":4,"primary":null,"replicas":[],"in_sync":[],"end_bytes":0}],"moves":[],"zones":[]}` + "\n"
 	if code != 0 || out != want || errs != "millrace: 2 of 3 copies: fewer nodes than replicas\n" {
 		t.Errorf("exit %d, stderr %q\n got %s\nwant %s", code, errs, out, want)
 	}
 	n.description = &millracev1.DescribeResponse{Cluster: "c", Moves: []*millracev1.Move{{Partition: 1, To: "n3", Phase: "copy", DoneBytes: 5, TotalBytes: 9}}}
 	_, out, _ = n.millrace(t, "", "cluster", "status", "--json")
-	if want := `{"cluster":"c","leader":null,"tick":0,"nodes":[],"partitions":[],"moves":[{"partition":1,"from":null,"to":"n3","phase":"copy","done_bytes":5,"total_bytes":9,"bytes_per_second":0}]}` + "\n"; out != want {
+	if want := `{"cluster":"c","leader":null,"tick":0,"nodes":[],"partitions":[],"moves":[{"partition":1,"from":null,"to":"n3","phase":"copy","done_bytes":5,"total_bytes":9,"bytes_per_second":0}],"zones":[]}` + "\n"; out != want {
 		t.Errorf("\n got %s\nwant %s", out, want)
 	}
 	n.description = description()

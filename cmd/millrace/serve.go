@@ -78,6 +78,7 @@ Flags override the file.`,
 		if c.Flags().Changed("max-readers") && !c.Flags().Changed("max-subscribers") {
 			cfg.MaxSubscribers = cfg.MaxReaders
 		}
+		cfg.AddsPartitions = !c.Flags().Changed("partitions")
 		cfg.AdminPassword = cmp.Or(cfg.AdminPassword, os.Getenv("MILLRACE_ADMIN_PASSWORD_FILE"))
 		if err := cfg.Validate(); err != nil {
 			return &usageError{err}
@@ -125,7 +126,9 @@ func serveFlags(f *pflag.FlagSet, cfg *node.Config, o *serveOptions) {
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow creating a cluster that is reachable from other machines without TLS certificates")
 	f.StringVar(&cfg.Name, "name", cfg.Name, "name of the node (default: host name and gRPC port)")
 	f.StringVar(&cfg.Zone, "zone", cfg.Zone, "failure domain of the node; the replicas of a partition are spread across zones")
-	f.IntVar(&cfg.Partitions, "partitions", cfg.Partitions, "number of partitions; used only when this node creates the cluster; millrace cluster grow adds more later")
+	f.Float64Var(&cfg.Weight, "weight", cfg.Weight, "share of the partitions that the node gets, relative to the other nodes")
+	f.DurationVar(&cfg.ReplaceAfter, "replace-after", cfg.ReplaceAfter, "how long a node may be unreachable before its replicas are rebuilt on other nodes; use the same on all nodes")
+	f.IntVar(&cfg.Partitions, "partitions", cfg.Partitions, "number of partitions; used only when this node creates the cluster; without this flag, the cluster adds partitions as nodes join")
 	f.IntVar(&cfg.Replicas, "replicas", cfg.Replicas, "target number of replicas of each partition; used only when this node creates the cluster")
 	f.StringVar(&o.config, "config", os.Getenv(configEnv), "TOML configuration file whose keys are the names of these flags (default $"+configEnv+")")
 	f.Lookup("config").DefValue = ""

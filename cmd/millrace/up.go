@@ -48,7 +48,7 @@ none; use millrace cluster drain NODE --remove for that.`,
 	l, defaults := &localCluster{app: a}, node.DefaultConfig()
 	c.Flags().IntVar(&l.size, "nodes", 3, "number of nodes")
 	c.Flags().StringVar(&l.dir, "data", "millrace-cluster", "directory for the files of all nodes; created if missing")
-	c.Flags().IntVar(&l.partitions, "partitions", defaults.Partitions, "number of partitions of a new cluster")
+	c.Flags().IntVar(&l.partitions, "partitions", defaults.Partitions, "number of partitions of a new cluster; without this flag, it adds partitions as nodes join")
 	c.Flags().IntVar(&l.replicas, "replicas", defaults.Replicas, "target number of replicas of each partition of a new cluster")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if l.size < 1 || l.size > maxLocalNodes {
@@ -60,6 +60,9 @@ none; use millrace cluster drain NODE --remove for that.`,
 		}
 		if _, err := os.Stat(filepath.Join(l.dir, "log", "MILLRACE")); err == nil {
 			return usagef("%s is the data directory of a single node; start that with millrace serve --data, or choose another directory", l.dir)
+		}
+		if !c.Flags().Changed("partitions") {
+			l.partitions = 0
 		}
 		defer l.stop()
 		if err := l.start(c.Context()); err != nil {
@@ -116,7 +119,10 @@ func (l *localCluster) add(ctx context.Context, name string) error {
 	if len(l.nodes) > 0 {
 		config += fmt.Sprintf("join = [%q]\n", l.nodes[0].gossip)
 	} else {
-		config += fmt.Sprintf("partitions = %d\nreplicas = %d\n", l.partitions, l.replicas)
+		config += fmt.Sprintf("replicas = %d\n", l.replicas)
+		if l.partitions > 0 { // otherwise the cluster adds partitions as nodes join
+			config += fmt.Sprintf("partitions = %d\n", l.partitions)
+		}
 	}
 	if defaults := node.DefaultConfig(); l.size > 3 { // each node would take a quarter of the machine's memory
 		config += fmt.Sprintf("memory = \"%dMiB\"\n", max(256, defaults.Budget().Total*3/int64(l.size)>>20))

@@ -41,6 +41,9 @@ type directConn struct {
 	raw syscall.RawConn
 }
 
+// NetConn returns the underlying connection.
+func (c *directConn) NetConn() net.Conn { return c.Conn }
+
 var (
 	began     = time.Now()
 	announced atomic.Int64 // when the last call of any connection was, as a time.Duration since began

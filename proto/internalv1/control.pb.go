@@ -263,7 +263,7 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
@@ -355,6 +355,7 @@ type Command struct {
 	//	*Command_DropRules
 	//	*Command_UpdateErasure
 	//	*Command_AdoptObjects
+	//	*Command_SetMaintenance
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1139,6 +1140,15 @@ func (x *Command) GetAdoptObjects() *AdoptObjects {
 	return nil
 }
 
+func (x *Command) GetSetMaintenance() *SetMaintenance {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetMaintenance); ok {
+			return x.SetMaintenance
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1451,6 +1461,10 @@ type Command_AdoptObjects struct {
 	AdoptObjects *AdoptObjects `protobuf:"bytes,361,opt,name=adopt_objects,json=adoptObjects,proto3,oneof"`
 }
 
+type Command_SetMaintenance struct {
+	SetMaintenance *SetMaintenance `protobuf:"bytes,400,opt,name=set_maintenance,json=setMaintenance,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1604,6 +1618,8 @@ func (*Command_DropRules) isCommand_Op() {}
 func (*Command_UpdateErasure) isCommand_Op() {}
 
 func (*Command_AdoptObjects) isCommand_Op() {}
+
+func (*Command_SetMaintenance) isCommand_Op() {}
 
 // StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
 type StartJob struct {
@@ -2527,7 +2543,8 @@ type Bootstrap struct {
 	PartitionCount uint32                 `protobuf:"varint,2,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"`
 	Replicas       uint32                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Member         *Member                `protobuf:"bytes,4,opt,name=member,proto3" json:"member,omitempty"`
-	Access         *Access                `protobuf:"bytes,5,opt,name=access,proto3" json:"access,omitempty"` // unset: the cluster begins open
+	Access         *Access                `protobuf:"bytes,5,opt,name=access,proto3" json:"access,omitempty"`                                        // unset: the cluster begins open
+	AddsPartitions bool                   `protobuf:"varint,6,opt,name=adds_partitions,json=addsPartitions,proto3" json:"adds_partitions,omitempty"` // see ClusterState
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2595,6 +2612,13 @@ func (x *Bootstrap) GetAccess() *Access {
 		return x.Access
 	}
 	return nil
+}
+
+func (x *Bootstrap) GetAddsPartitions() bool {
+	if x != nil {
+		return x.AddsPartitions
+	}
+	return false
 }
 
 // RegisterMember adds a member, or brings the addresses, name and zone of one that restarted up to date.
@@ -2710,6 +2734,59 @@ func (x *SetMemberState) GetFrom() []MemberState {
 	return nil
 }
 
+// SetMaintenance begins, extends or ends a member's maintenance.
+type SetMaintenance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	ForUs         int64                  `protobuf:"varint,2,opt,name=for_us,json=forUs,proto3" json:"for_us,omitempty"` // from the command's time; 0 ends it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMaintenance) Reset() {
+	*x = SetMaintenance{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMaintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMaintenance) ProtoMessage() {}
+
+func (x *SetMaintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMaintenance.ProtoReflect.Descriptor instead.
+func (*SetMaintenance) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *SetMaintenance) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SetMaintenance) GetForUs() int64 {
+	if x != nil {
+		return x.ForUs
+	}
+	return 0
+}
+
 // RemoveMember takes a member out for good: its id never returns, its name may.
 type RemoveMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2721,7 +2798,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2733,7 +2810,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2746,7 +2823,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RemoveMember) GetId() string {
@@ -2773,7 +2850,7 @@ type CreateStream struct {
 
 func (x *CreateStream) Reset() {
 	*x = CreateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2862,7 @@ func (x *CreateStream) String() string {
 func (*CreateStream) ProtoMessage() {}
 
 func (x *CreateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2875,7 @@ func (x *CreateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateStream.ProtoReflect.Descriptor instead.
 func (*CreateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CreateStream) GetDef() *StreamDef {
@@ -2832,7 +2909,7 @@ type CreateView struct {
 
 func (x *CreateView) Reset() {
 	*x = CreateView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2844,7 +2921,7 @@ func (x *CreateView) String() string {
 func (*CreateView) ProtoMessage() {}
 
 func (x *CreateView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2857,7 +2934,7 @@ func (x *CreateView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateView.ProtoReflect.Descriptor instead.
 func (*CreateView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateView) GetDef() *ViewDef {
@@ -2925,7 +3002,7 @@ type RebuiltView struct {
 
 func (x *RebuiltView) Reset() {
 	*x = RebuiltView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3014,7 @@ func (x *RebuiltView) String() string {
 func (*RebuiltView) ProtoMessage() {}
 
 func (x *RebuiltView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3027,7 @@ func (x *RebuiltView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuiltView.ProtoReflect.Descriptor instead.
 func (*RebuiltView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RebuiltView) GetReplaces() uint64 {
@@ -3015,7 +3092,7 @@ type RecordSwap struct {
 
 func (x *RecordSwap) Reset() {
 	*x = RecordSwap{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3104,7 @@ func (x *RecordSwap) String() string {
 func (*RecordSwap) ProtoMessage() {}
 
 func (x *RecordSwap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3117,7 @@ func (x *RecordSwap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSwap.ProtoReflect.Descriptor instead.
 func (*RecordSwap) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RecordSwap) GetIndex() uint64 {
@@ -3083,7 +3160,7 @@ type CancelReplacement struct {
 
 func (x *CancelReplacement) Reset() {
 	*x = CancelReplacement{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3095,7 +3172,7 @@ func (x *CancelReplacement) String() string {
 func (*CancelReplacement) ProtoMessage() {}
 
 func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3108,7 +3185,7 @@ func (x *CancelReplacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelReplacement.ProtoReflect.Descriptor instead.
 func (*CancelReplacement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelReplacement) GetName() string {
@@ -3145,7 +3222,7 @@ type SwapView struct {
 
 func (x *SwapView) Reset() {
 	*x = SwapView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3234,7 @@ func (x *SwapView) String() string {
 func (*SwapView) ProtoMessage() {}
 
 func (x *SwapView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3247,7 @@ func (x *SwapView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwapView.ProtoReflect.Descriptor instead.
 func (*SwapView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SwapView) GetId() uint64 {
@@ -3207,7 +3284,7 @@ type WidenView struct {
 
 func (x *WidenView) Reset() {
 	*x = WidenView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3219,7 +3296,7 @@ func (x *WidenView) String() string {
 func (*WidenView) ProtoMessage() {}
 
 func (x *WidenView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3232,7 +3309,7 @@ func (x *WidenView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WidenView.ProtoReflect.Descriptor instead.
 func (*WidenView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WidenView) GetId() uint64 {
@@ -3274,7 +3351,7 @@ type CancelWidening struct {
 
 func (x *CancelWidening) Reset() {
 	*x = CancelWidening{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3363,7 @@ func (x *CancelWidening) String() string {
 func (*CancelWidening) ProtoMessage() {}
 
 func (x *CancelWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3376,7 @@ func (x *CancelWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelWidening.ProtoReflect.Descriptor instead.
 func (*CancelWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CancelWidening) GetId() uint64 {
@@ -3328,7 +3405,7 @@ type RecordEventTimes struct {
 
 func (x *RecordEventTimes) Reset() {
 	*x = RecordEventTimes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3417,7 @@ func (x *RecordEventTimes) String() string {
 func (*RecordEventTimes) ProtoMessage() {}
 
 func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3430,7 @@ func (x *RecordEventTimes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEventTimes.ProtoReflect.Descriptor instead.
 func (*RecordEventTimes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordEventTimes) GetStream() uint64 {
@@ -3387,7 +3464,7 @@ type DropReplaced struct {
 
 func (x *DropReplaced) Reset() {
 	*x = DropReplaced{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3399,7 +3476,7 @@ func (x *DropReplaced) String() string {
 func (*DropReplaced) ProtoMessage() {}
 
 func (x *DropReplaced) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3412,7 +3489,7 @@ func (x *DropReplaced) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReplaced.ProtoReflect.Descriptor instead.
 func (*DropReplaced) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DropReplaced) GetId() uint64 {
@@ -3434,7 +3511,7 @@ type CreateIndex struct {
 
 func (x *CreateIndex) Reset() {
 	*x = CreateIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3446,7 +3523,7 @@ func (x *CreateIndex) String() string {
 func (*CreateIndex) ProtoMessage() {}
 
 func (x *CreateIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3459,7 +3536,7 @@ func (x *CreateIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateIndex.ProtoReflect.Descriptor instead.
 func (*CreateIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CreateIndex) GetOn() string {
@@ -3500,7 +3577,7 @@ type DropIndex struct {
 
 func (x *DropIndex) Reset() {
 	*x = DropIndex{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3512,7 +3589,7 @@ func (x *DropIndex) String() string {
 func (*DropIndex) ProtoMessage() {}
 
 func (x *DropIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3525,7 +3602,7 @@ func (x *DropIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropIndex.ProtoReflect.Descriptor instead.
 func (*DropIndex) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DropIndex) GetName() string {
@@ -3552,7 +3629,7 @@ type CreatePlainView struct {
 
 func (x *CreatePlainView) Reset() {
 	*x = CreatePlainView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3641,7 @@ func (x *CreatePlainView) String() string {
 func (*CreatePlainView) ProtoMessage() {}
 
 func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3654,7 @@ func (x *CreatePlainView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlainView.ProtoReflect.Descriptor instead.
 func (*CreatePlainView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CreatePlainView) GetDef() *PlainViewDef {
@@ -3608,7 +3685,7 @@ type RenameObject struct {
 
 func (x *RenameObject) Reset() {
 	*x = RenameObject{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3697,7 @@ func (x *RenameObject) String() string {
 func (*RenameObject) ProtoMessage() {}
 
 func (x *RenameObject) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3710,7 @@ func (x *RenameObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenameObject.ProtoReflect.Descriptor instead.
 func (*RenameObject) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RenameObject) GetName() string {
@@ -3681,7 +3758,7 @@ type CreateSchema struct {
 
 func (x *CreateSchema) Reset() {
 	*x = CreateSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3770,7 @@ func (x *CreateSchema) String() string {
 func (*CreateSchema) ProtoMessage() {}
 
 func (x *CreateSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3783,7 @@ func (x *CreateSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSchema.ProtoReflect.Descriptor instead.
 func (*CreateSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CreateSchema) GetDef() *SchemaDef {
@@ -3734,7 +3811,7 @@ type DropSchema struct {
 
 func (x *DropSchema) Reset() {
 	*x = DropSchema{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3823,7 @@ func (x *DropSchema) String() string {
 func (*DropSchema) ProtoMessage() {}
 
 func (x *DropSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +3836,7 @@ func (x *DropSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSchema.ProtoReflect.Descriptor instead.
 func (*DropSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DropSchema) GetNames() []string {
@@ -3793,7 +3870,7 @@ type CreateSequence struct {
 
 func (x *CreateSequence) Reset() {
 	*x = CreateSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3882,7 @@ func (x *CreateSequence) String() string {
 func (*CreateSequence) ProtoMessage() {}
 
 func (x *CreateSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3895,7 @@ func (x *CreateSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSequence.ProtoReflect.Descriptor instead.
 func (*CreateSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CreateSequence) GetDef() *SequenceDef {
@@ -3848,7 +3925,7 @@ type AlterSequence struct {
 
 func (x *AlterSequence) Reset() {
 	*x = AlterSequence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3937,7 @@ func (x *AlterSequence) String() string {
 func (*AlterSequence) ProtoMessage() {}
 
 func (x *AlterSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +3950,7 @@ func (x *AlterSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterSequence.ProtoReflect.Descriptor instead.
 func (*AlterSequence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AlterSequence) GetName() string {
@@ -3915,7 +3992,7 @@ type DropSequences struct {
 
 func (x *DropSequences) Reset() {
 	*x = DropSequences{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4004,7 @@ func (x *DropSequences) String() string {
 func (*DropSequences) ProtoMessage() {}
 
 func (x *DropSequences) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4017,7 @@ func (x *DropSequences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSequences.ProtoReflect.Descriptor instead.
 func (*DropSequences) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DropSequences) GetNames() []string {
@@ -3973,7 +4050,7 @@ type CreateType struct {
 
 func (x *CreateType) Reset() {
 	*x = CreateType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3985,7 +4062,7 @@ func (x *CreateType) String() string {
 func (*CreateType) ProtoMessage() {}
 
 func (x *CreateType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3998,7 +4075,7 @@ func (x *CreateType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateType.ProtoReflect.Descriptor instead.
 func (*CreateType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateType) GetDef() *TypeDef {
@@ -4024,7 +4101,7 @@ type AlterType struct {
 
 func (x *AlterType) Reset() {
 	*x = AlterType{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4113,7 @@ func (x *AlterType) String() string {
 func (*AlterType) ProtoMessage() {}
 
 func (x *AlterType) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4126,7 @@ func (x *AlterType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterType.ProtoReflect.Descriptor instead.
 func (*AlterType) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AlterType) GetName() string {
@@ -4111,7 +4188,7 @@ type DropTypes struct {
 
 func (x *DropTypes) Reset() {
 	*x = DropTypes{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4200,7 @@ func (x *DropTypes) String() string {
 func (*DropTypes) ProtoMessage() {}
 
 func (x *DropTypes) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4213,7 @@ func (x *DropTypes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTypes.ProtoReflect.Descriptor instead.
 func (*DropTypes) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DropTypes) GetNames() []string {
@@ -4170,7 +4247,7 @@ type ChangeConstraints struct {
 
 func (x *ChangeConstraints) Reset() {
 	*x = ChangeConstraints{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4182,7 +4259,7 @@ func (x *ChangeConstraints) String() string {
 func (*ChangeConstraints) ProtoMessage() {}
 
 func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4195,7 +4272,7 @@ func (x *ChangeConstraints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeConstraints.ProtoReflect.Descriptor instead.
 func (*ChangeConstraints) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ChangeConstraints) GetLog() uint64 {
@@ -4265,7 +4342,7 @@ type CreateFunction struct {
 
 func (x *CreateFunction) Reset() {
 	*x = CreateFunction{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4354,7 @@ func (x *CreateFunction) String() string {
 func (*CreateFunction) ProtoMessage() {}
 
 func (x *CreateFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4367,7 @@ func (x *CreateFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateFunction.ProtoReflect.Descriptor instead.
 func (*CreateFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateFunction) GetDef() *FunctionDef {
@@ -4319,7 +4396,7 @@ type ChangeLocks struct {
 
 func (x *ChangeLocks) Reset() {
 	*x = ChangeLocks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4408,7 @@ func (x *ChangeLocks) String() string {
 func (*ChangeLocks) ProtoMessage() {}
 
 func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4421,7 @@ func (x *ChangeLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeLocks.ProtoReflect.Descriptor instead.
 func (*ChangeLocks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ChangeLocks) GetTake() *AdvisoryLock {
@@ -4380,7 +4457,7 @@ type SetNumbers struct {
 
 func (x *SetNumbers) Reset() {
 	*x = SetNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4392,7 +4469,7 @@ func (x *SetNumbers) String() string {
 func (*SetNumbers) ProtoMessage() {}
 
 func (x *SetNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4405,7 +4482,7 @@ func (x *SetNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNumbers.ProtoReflect.Descriptor instead.
 func (*SetNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetNumbers) GetLog() uint64 {
@@ -4443,7 +4520,7 @@ type CommentOn struct {
 
 func (x *CommentOn) Reset() {
 	*x = CommentOn{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4455,7 +4532,7 @@ func (x *CommentOn) String() string {
 func (*CommentOn) ProtoMessage() {}
 
 func (x *CommentOn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4468,7 +4545,7 @@ func (x *CommentOn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommentOn.ProtoReflect.Descriptor instead.
 func (*CommentOn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CommentOn) GetName() string {
@@ -4532,7 +4609,7 @@ type AlterColumns struct {
 
 func (x *AlterColumns) Reset() {
 	*x = AlterColumns{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4544,7 +4621,7 @@ func (x *AlterColumns) String() string {
 func (*AlterColumns) ProtoMessage() {}
 
 func (x *AlterColumns) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4557,7 +4634,7 @@ func (x *AlterColumns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterColumns.ProtoReflect.Descriptor instead.
 func (*AlterColumns) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AlterColumns) GetName() string {
@@ -4655,7 +4732,7 @@ type Retyping struct {
 
 func (x *Retyping) Reset() {
 	*x = Retyping{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +4744,7 @@ func (x *Retyping) String() string {
 func (*Retyping) ProtoMessage() {}
 
 func (x *Retyping) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +4757,7 @@ func (x *Retyping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retyping.ProtoReflect.Descriptor instead.
 func (*Retyping) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Retyping) GetViews() []*Retyping_View {
@@ -4727,7 +4804,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4739,7 +4816,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4752,7 +4829,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -5046,7 +5123,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5058,7 +5135,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5071,7 +5148,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -5099,7 +5176,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5111,7 +5188,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5124,7 +5201,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -5159,7 +5236,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5248,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5261,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -5218,7 +5295,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5230,7 +5307,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5243,7 +5320,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -5270,7 +5347,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5282,7 +5359,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5295,7 +5372,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -5329,7 +5406,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5341,7 +5418,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5354,7 +5431,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -5425,7 +5502,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5514,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5527,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -5477,7 +5554,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5489,7 +5566,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5502,7 +5579,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -5522,7 +5599,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5534,7 +5611,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5547,7 +5624,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -5570,7 +5647,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5582,7 +5659,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5595,7 +5672,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -5639,7 +5716,7 @@ type PinAvroSchemas struct {
 
 func (x *PinAvroSchemas) Reset() {
 	*x = PinAvroSchemas{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5651,7 +5728,7 @@ func (x *PinAvroSchemas) String() string {
 func (*PinAvroSchemas) ProtoMessage() {}
 
 func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5664,7 +5741,7 @@ func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
 func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PinAvroSchemas) GetStream() uint64 {
@@ -5705,7 +5782,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5717,7 +5794,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5730,7 +5807,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetArchive) GetUrl() string {
@@ -5752,7 +5829,7 @@ type TruncateStream struct {
 
 func (x *TruncateStream) Reset() {
 	*x = TruncateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5764,7 +5841,7 @@ func (x *TruncateStream) String() string {
 func (*TruncateStream) ProtoMessage() {}
 
 func (x *TruncateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5777,7 +5854,7 @@ func (x *TruncateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
 func (*TruncateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TruncateStream) GetName() string {
@@ -5812,7 +5889,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +5901,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +5914,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -5865,7 +5942,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5877,7 +5954,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5890,7 +5967,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -5924,7 +6001,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5936,7 +6013,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5949,7 +6026,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DropSecret) GetName() string {
@@ -5977,7 +6054,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5989,7 +6066,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6002,7 +6079,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -6036,7 +6113,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6048,7 +6125,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6061,7 +6138,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DropConnection) GetName() string {
@@ -6088,7 +6165,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6100,7 +6177,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6113,7 +6190,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -6145,7 +6222,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6157,7 +6234,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6170,7 +6247,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -6226,7 +6303,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6238,7 +6315,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6251,7 +6328,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -6288,7 +6365,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6300,7 +6377,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6313,7 +6390,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -6349,7 +6426,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6361,7 +6438,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6374,7 +6451,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -6416,7 +6493,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6428,7 +6505,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6441,7 +6518,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -6463,7 +6540,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6475,7 +6552,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6488,7 +6565,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -6531,7 +6608,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6543,7 +6620,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6556,7 +6633,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -6585,7 +6662,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6597,7 +6674,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6610,7 +6687,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -6637,7 +6714,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6649,7 +6726,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6662,7 +6739,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -6691,7 +6768,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6703,7 +6780,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6716,7 +6793,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6808,7 +6885,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6820,7 +6897,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6833,7 +6910,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -6874,7 +6951,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6886,7 +6963,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6899,7 +6976,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -6925,7 +7002,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7014,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7027,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -6983,18 +7060,21 @@ type NodeReport struct {
 	DiskShort      bool                   `protobuf:"varint,18,opt,name=disk_short,json=diskShort,proto3" json:"disk_short,omitempty"`                                                         // the disk is nearly full: the node takes no appends, and others should lead its partitions
 	Appended       map[uint64]uint64      `protobuf:"bytes,19,rep,name=appended,proto3" json:"appended,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // bytes a second, by role, of those that may append only so many
 	AppendBytes    uint64                 `protobuf:"varint,20,opt,name=append_bytes,json=appendBytes,proto3" json:"append_bytes,omitempty"`                                                   // payloads of the batches taken since the process began
-	Unreached      []string               `protobuf:"bytes,21,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                           // members that hold replicas of what is led here, and that this node hasn't reached for some seconds
+	Unreached      []string               `protobuf:"bytes,21,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                           // members to which this node has had no working connection for some seconds
 	Asks           bool                   `protobuf:"varint,22,opt,name=asks,proto3" json:"asks,omitempty"`                                                                                    // ticks may come on demand: nobody waits here but for what is appended, and the node asks for those
 	Needs          *ReplicaNeeds          `protobuf:"bytes,23,opt,name=needs,proto3" json:"needs,omitempty"`                                                                                   // absent in the reports of release 0.3 and earlier
 	Latencies      []*FollowerLatency     `protobuf:"bytes,30,rep,name=latencies,proto3" json:"latencies,omitempty"`                                                                           // of about the last second
 	Stutters       bool                   `protobuf:"varint,31,opt,name=stutters,proto3" json:"stutters,omitempty"`                                                                            // it has replicated writes as a primary, and its process was paused for much of that second
+	Loss           map[string]float32     `protobuf:"bytes,32,rep,name=loss,proto3" json:"loss,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed32,2,opt,name=value"`         // by member: the fraction of recent packets to it that were retransmitted; only for links with traffic
+	Disk           *DiskSpace             `protobuf:"bytes,33,opt,name=disk,proto3" json:"disk,omitempty"`                                                                                     // unset: unknown
+	Cpu            float32                `protobuf:"fixed32,34,opt,name=cpu,proto3" json:"cpu,omitempty"`                                                                                     // the fraction of its processors that the node has used recently
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7006,7 +7086,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7019,7 +7099,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -7197,6 +7277,88 @@ func (x *NodeReport) GetStutters() bool {
 	return false
 }
 
+func (x *NodeReport) GetLoss() map[string]float32 {
+	if x != nil {
+		return x.Loss
+	}
+	return nil
+}
+
+func (x *NodeReport) GetDisk() *DiskSpace {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+func (x *NodeReport) GetCpu() float32 {
+	if x != nil {
+		return x.Cpu
+	}
+	return 0
+}
+
+// DiskSpace describes the disk of a node's data directory.
+type DiskSpace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FreeBytes     uint64                 `protobuf:"varint,1,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`
+	ReserveBytes  uint64                 `protobuf:"varint,2,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // the node rejects appends when less is free
+	DataBytes     uint64                 `protobuf:"varint,3,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`          // occupied by its stores
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskSpace) Reset() {
+	*x = DiskSpace{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskSpace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskSpace) ProtoMessage() {}
+
+func (x *DiskSpace) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
+func (*DiskSpace) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *DiskSpace) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetReserveBytes() uint64 {
+	if x != nil {
+		return x.ReserveBytes
+	}
+	return 0
+}
+
+func (x *DiskSpace) GetDataBytes() uint64 {
+	if x != nil {
+		return x.DataBytes
+	}
+	return 0
+}
+
 // FollowerLatency compares the time in which a follower acknowledged batches with the time in which a majority acknowledged the same ones.
 type FollowerLatency struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7210,7 +7372,7 @@ type FollowerLatency struct {
 
 func (x *FollowerLatency) Reset() {
 	*x = FollowerLatency{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7222,7 +7384,7 @@ func (x *FollowerLatency) String() string {
 func (*FollowerLatency) ProtoMessage() {}
 
 func (x *FollowerLatency) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7235,7 +7397,7 @@ func (x *FollowerLatency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerLatency.ProtoReflect.Descriptor instead.
 func (*FollowerLatency) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FollowerLatency) GetNode() string {
@@ -7279,7 +7441,7 @@ type ReplicaNeeds struct {
 
 func (x *ReplicaNeeds) Reset() {
 	*x = ReplicaNeeds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7291,7 +7453,7 @@ func (x *ReplicaNeeds) String() string {
 func (*ReplicaNeeds) ProtoMessage() {}
 
 func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7304,7 +7466,7 @@ func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNeeds.ProtoReflect.Descriptor instead.
 func (*ReplicaNeeds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReplicaNeeds) GetIndex() uint64 {
@@ -7346,7 +7508,7 @@ type NeededReplica struct {
 
 func (x *NeededReplica) Reset() {
 	*x = NeededReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7358,7 +7520,7 @@ func (x *NeededReplica) String() string {
 func (*NeededReplica) ProtoMessage() {}
 
 func (x *NeededReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7371,7 +7533,7 @@ func (x *NeededReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeededReplica.ProtoReflect.Descriptor instead.
 func (*NeededReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *NeededReplica) GetPartition() uint32 {
@@ -7408,7 +7570,7 @@ type LaggingReplica struct {
 
 func (x *LaggingReplica) Reset() {
 	*x = LaggingReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7420,7 +7582,7 @@ func (x *LaggingReplica) String() string {
 func (*LaggingReplica) ProtoMessage() {}
 
 func (x *LaggingReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7433,7 +7595,7 @@ func (x *LaggingReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingReplica.ProtoReflect.Descriptor instead.
 func (*LaggingReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *LaggingReplica) GetPartition() uint32 {
@@ -7479,7 +7641,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7491,7 +7653,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7504,7 +7666,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -7568,7 +7730,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7742,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7755,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -7631,7 +7793,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7643,7 +7805,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7656,7 +7818,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -7712,7 +7874,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7724,7 +7886,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7737,7 +7899,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -7780,7 +7942,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7792,7 +7954,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7805,7 +7967,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -7897,7 +8059,7 @@ type HistoryStamp struct {
 
 func (x *HistoryStamp) Reset() {
 	*x = HistoryStamp{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7909,7 +8071,7 @@ func (x *HistoryStamp) String() string {
 func (*HistoryStamp) ProtoMessage() {}
 
 func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7922,7 +8084,7 @@ func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStamp.ProtoReflect.Descriptor instead.
 func (*HistoryStamp) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HistoryStamp) GetNode() string {
@@ -7954,7 +8116,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7966,7 +8128,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7979,7 +8141,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 type BarrierResponse struct {
@@ -7993,7 +8155,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8005,7 +8167,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8018,7 +8180,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -8050,7 +8212,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8224,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8237,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 type ClusterOverview struct {
@@ -8092,7 +8254,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8104,7 +8266,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8117,7 +8279,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -8172,13 +8334,14 @@ type MemberStatus struct {
 	Apart         []string               `protobuf:"bytes,6,rep,name=apart,proto3" json:"apart,omitempty"`                                        // ids of members that it doesn't reach although the leader reaches both: others lead its partitions
 	Lagging       bool                   `protobuf:"varint,10,opt,name=lagging,proto3" json:"lagging,omitempty"`                                  // it acknowledges batches much later than other followers, and is bypassed where possible
 	Delay         string                 `protobuf:"bytes,11,opt,name=delay,proto3" json:"delay,omitempty"`                                       // how it delays writes without being bypassed, in words
+	Lossy         bool                   `protobuf:"varint,12,opt,name=lossy,proto3" json:"lossy,omitempty"`                                      // most of its links lose packets, and it is bypassed where possible
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8190,7 +8353,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8203,7 +8366,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -8262,6 +8425,13 @@ func (x *MemberStatus) GetDelay() string {
 	return ""
 }
 
+func (x *MemberStatus) GetLossy() bool {
+	if x != nil {
+		return x.Lossy
+	}
+	return false
+}
+
 type PartitionMove struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -8277,7 +8447,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8289,7 +8459,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8302,7 +8472,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -8365,7 +8535,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8377,7 +8547,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8390,7 +8560,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -8423,7 +8593,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8435,7 +8605,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8448,7 +8618,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -8468,7 +8638,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8480,7 +8650,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8493,7 +8663,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -8526,7 +8696,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8538,7 +8708,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8551,7 +8721,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -8613,7 +8783,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8625,7 +8795,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8638,7 +8808,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -8667,7 +8837,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8679,7 +8849,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8692,7 +8862,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -8792,7 +8962,7 @@ type ControlView struct {
 
 func (x *ControlView) Reset() {
 	*x = ControlView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8804,7 +8974,7 @@ func (x *ControlView) String() string {
 func (*ControlView) ProtoMessage() {}
 
 func (x *ControlView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8817,7 +8987,7 @@ func (x *ControlView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
 func (*ControlView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ControlView) GetId() uint64 {
@@ -8989,7 +9159,7 @@ type ViewHistory struct {
 
 func (x *ViewHistory) Reset() {
 	*x = ViewHistory{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9001,7 +9171,7 @@ func (x *ViewHistory) String() string {
 func (*ViewHistory) ProtoMessage() {}
 
 func (x *ViewHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9014,7 +9184,7 @@ func (x *ViewHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewHistory.ProtoReflect.Descriptor instead.
 func (*ViewHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ViewHistory) GetHistoryUs() int64 {
@@ -9044,7 +9214,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9056,7 +9226,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9069,7 +9239,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -9112,7 +9282,7 @@ type CreateQueue struct {
 
 func (x *CreateQueue) Reset() {
 	*x = CreateQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9124,7 +9294,7 @@ func (x *CreateQueue) String() string {
 func (*CreateQueue) ProtoMessage() {}
 
 func (x *CreateQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9137,7 +9307,7 @@ func (x *CreateQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
 func (*CreateQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CreateQueue) GetDef() *QueueDef {
@@ -9181,7 +9351,7 @@ type AlterQueue struct {
 
 func (x *AlterQueue) Reset() {
 	*x = AlterQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9193,7 +9363,7 @@ func (x *AlterQueue) String() string {
 func (*AlterQueue) ProtoMessage() {}
 
 func (x *AlterQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9206,7 +9376,7 @@ func (x *AlterQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
 func (*AlterQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AlterQueue) GetName() string {
@@ -9255,7 +9425,7 @@ type ChangeShareGroup struct {
 
 func (x *ChangeShareGroup) Reset() {
 	*x = ChangeShareGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9267,7 +9437,7 @@ func (x *ChangeShareGroup) String() string {
 func (*ChangeShareGroup) ProtoMessage() {}
 
 func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9280,7 +9450,7 @@ func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
 func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ChangeShareGroup) GetName() string {
@@ -9315,7 +9485,7 @@ type AdoptObjects struct {
 
 func (x *AdoptObjects) Reset() {
 	*x = AdoptObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[109]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9327,7 +9497,7 @@ func (x *AdoptObjects) String() string {
 func (*AdoptObjects) ProtoMessage() {}
 
 func (x *AdoptObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[109]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9340,7 +9510,7 @@ func (x *AdoptObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptObjects.ProtoReflect.Descriptor instead.
 func (*AdoptObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{109}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AdoptObjects) GetAdd() map[string]uint64 {
@@ -9369,7 +9539,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[115]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9381,7 +9551,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[115]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9394,7 +9564,7 @@ func (x *Retyping_View) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retyping_View.ProtoReflect.Descriptor instead.
 func (*Retyping_View) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{46, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47, 0}
 }
 
 func (x *Retyping_View) GetView() *ViewText {
@@ -9429,7 +9599,7 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xcc/\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\x9e0\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
@@ -9534,7 +9704,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"drop_rules\x18\xdd\x01 \x01(\v2\x1f.millrace.internal.v1.DropRulesH\x00R\tdropRules\x12M\n" +
 	"\x0eupdate_erasure\x18\xf0\x01 \x01(\v2#.millrace.internal.v1.UpdateErasureH\x00R\rupdateErasure\x12J\n" +
-	"\radopt_objects\x18\xe9\x02 \x01(\v2\".millrace.internal.v1.AdoptObjectsH\x00R\fadoptObjectsB\x04\n" +
+	"\radopt_objects\x18\xe9\x02 \x01(\v2\".millrace.internal.v1.AdoptObjectsH\x00R\fadoptObjects\x12P\n" +
+	"\x0fset_maintenance\x18\x90\x03 \x01(\v2$.millrace.internal.v1.SetMaintenanceH\x00R\x0esetMaintenanceB\x04\n" +
 	"\x02op\"\xbb\x01\n" +
 	"\bStartJob\x12+\n" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
@@ -9633,14 +9804,15 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"skipped_18\x18\x02 \x01(\bR\tskipped18\"\x1f\n" +
 	"\vVacuumTable\x12\x10\n" +
-	"\x03log\x18\x01 \x01(\x04R\x03log\"\xdb\x01\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\"\x84\x02\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12'\n" +
 	"\x0fpartition_count\x18\x02 \x01(\rR\x0epartitionCount\x12\x1a\n" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x124\n" +
 	"\x06member\x18\x04 \x01(\v2\x1c.millrace.internal.v1.MemberR\x06member\x124\n" +
-	"\x06access\x18\x05 \x01(\v2\x1c.millrace.internal.v1.AccessR\x06access\"e\n" +
+	"\x06access\x18\x05 \x01(\v2\x1c.millrace.internal.v1.AccessR\x06access\x12'\n" +
+	"\x0fadds_partitions\x18\x06 \x01(\bR\x0eaddsPartitions\"e\n" +
 	"\x0eRegisterMember\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x124\n" +
@@ -9648,7 +9820,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x0eSetMemberState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.millrace.internal.v1.MemberStateR\x05state\x125\n" +
-	"\x04from\x18\x03 \x03(\x0e2!.millrace.internal.v1.MemberStateR\x04from\"4\n" +
+	"\x04from\x18\x03 \x03(\x0e2!.millrace.internal.v1.MemberStateR\x04from\"7\n" +
+	"\x0eSetMaintenance\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x15\n" +
+	"\x06for_us\x18\x02 \x01(\x03R\x05forUs\"4\n" +
 	"\fRemoveMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"e\n" +
@@ -10004,7 +10179,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x1d.millrace.internal.v1.CommandR\acommand\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\"N\n" +
 	"\x0fProposeResponse\x12;\n" +
-	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xe6\a\n" +
+	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xa6\t\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
@@ -10034,10 +10209,22 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x04asks\x18\x16 \x01(\bR\x04asks\x128\n" +
 	"\x05needs\x18\x17 \x01(\v2\".millrace.internal.v1.ReplicaNeedsR\x05needs\x12C\n" +
 	"\tlatencies\x18\x1e \x03(\v2%.millrace.internal.v1.FollowerLatencyR\tlatencies\x12\x1a\n" +
-	"\bstutters\x18\x1f \x01(\bR\bstutters\x1a;\n" +
+	"\bstutters\x18\x1f \x01(\bR\bstutters\x12>\n" +
+	"\x04loss\x18  \x03(\v2*.millrace.internal.v1.NodeReport.LossEntryR\x04loss\x123\n" +
+	"\x04disk\x18! \x01(\v2\x1f.millrace.internal.v1.DiskSpaceR\x04disk\x12\x10\n" +
+	"\x03cpu\x18\" \x01(\x02R\x03cpu\x1a;\n" +
 	"\rAppendedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"q\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a7\n" +
+	"\tLossEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x02R\x05value:\x028\x01\"n\n" +
+	"\tDiskSpace\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x01 \x01(\x04R\tfreeBytes\x12#\n" +
+	"\rreserve_bytes\x18\x02 \x01(\x04R\freserveBytes\x12\x1d\n" +
+	"\n" +
+	"data_bytes\x18\x03 \x01(\x04R\tdataBytes\"q\n" +
 	"\x0fFollowerLatency\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x15\n" +
 	"\x06own_us\x18\x02 \x01(\x04R\x05ownUs\x12\x1f\n" +
@@ -10121,7 +10308,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12<\n" +
 	"\amembers\x18\x04 \x03(\v2\".millrace.internal.v1.MemberStatusR\amembers\x129\n" +
 	"\x05moves\x18\x05 \x03(\v2#.millrace.internal.v1.PartitionMoveR\x05moves\x12\x18\n" +
-	"\anotices\x18\x06 \x03(\tR\anotices\"\x88\x02\n" +
+	"\anotices\x18\x06 \x03(\tR\anotices\"\x9e\x02\n" +
 	"\fMemberStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.millrace.internal.v1.MemberStateR\x05state\x12\x1b\n" +
@@ -10131,7 +10318,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05apart\x18\x06 \x03(\tR\x05apart\x12\x18\n" +
 	"\alagging\x18\n" +
 	" \x01(\bR\alagging\x12\x14\n" +
-	"\x05delay\x18\v \x01(\tR\x05delay\"\xd1\x01\n" +
+	"\x05delay\x18\v \x01(\tR\x05delay\x12\x14\n" +
+	"\x05lossy\x18\f \x01(\bR\x05lossy\"\xd1\x01\n" +
 	"\rPartitionMove\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -10276,7 +10464,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 125)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -10299,380 +10487,386 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*Bootstrap)(nil),                // 18: millrace.internal.v1.Bootstrap
 	(*RegisterMember)(nil),           // 19: millrace.internal.v1.RegisterMember
 	(*SetMemberState)(nil),           // 20: millrace.internal.v1.SetMemberState
-	(*RemoveMember)(nil),             // 21: millrace.internal.v1.RemoveMember
-	(*CreateStream)(nil),             // 22: millrace.internal.v1.CreateStream
-	(*CreateView)(nil),               // 23: millrace.internal.v1.CreateView
-	(*RebuiltView)(nil),              // 24: millrace.internal.v1.RebuiltView
-	(*RecordSwap)(nil),               // 25: millrace.internal.v1.RecordSwap
-	(*CancelReplacement)(nil),        // 26: millrace.internal.v1.CancelReplacement
-	(*SwapView)(nil),                 // 27: millrace.internal.v1.SwapView
-	(*WidenView)(nil),                // 28: millrace.internal.v1.WidenView
-	(*CancelWidening)(nil),           // 29: millrace.internal.v1.CancelWidening
-	(*RecordEventTimes)(nil),         // 30: millrace.internal.v1.RecordEventTimes
-	(*DropReplaced)(nil),             // 31: millrace.internal.v1.DropReplaced
-	(*CreateIndex)(nil),              // 32: millrace.internal.v1.CreateIndex
-	(*DropIndex)(nil),                // 33: millrace.internal.v1.DropIndex
-	(*CreatePlainView)(nil),          // 34: millrace.internal.v1.CreatePlainView
-	(*RenameObject)(nil),             // 35: millrace.internal.v1.RenameObject
-	(*CreateSchema)(nil),             // 36: millrace.internal.v1.CreateSchema
-	(*DropSchema)(nil),               // 37: millrace.internal.v1.DropSchema
-	(*CreateSequence)(nil),           // 38: millrace.internal.v1.CreateSequence
-	(*AlterSequence)(nil),            // 39: millrace.internal.v1.AlterSequence
-	(*DropSequences)(nil),            // 40: millrace.internal.v1.DropSequences
-	(*CreateType)(nil),               // 41: millrace.internal.v1.CreateType
-	(*AlterType)(nil),                // 42: millrace.internal.v1.AlterType
-	(*DropTypes)(nil),                // 43: millrace.internal.v1.DropTypes
-	(*ChangeConstraints)(nil),        // 44: millrace.internal.v1.ChangeConstraints
-	(*CreateFunction)(nil),           // 45: millrace.internal.v1.CreateFunction
-	(*ChangeLocks)(nil),              // 46: millrace.internal.v1.ChangeLocks
-	(*SetNumbers)(nil),               // 47: millrace.internal.v1.SetNumbers
-	(*CommentOn)(nil),                // 48: millrace.internal.v1.CommentOn
-	(*AlterColumns)(nil),             // 49: millrace.internal.v1.AlterColumns
-	(*Retyping)(nil),                 // 50: millrace.internal.v1.Retyping
-	(*ColumnChange)(nil),             // 51: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 52: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 53: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 54: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 55: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 56: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 57: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 58: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 59: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 60: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 61: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 62: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 63: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 64: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 65: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 66: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 67: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 68: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 69: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 70: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 71: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 72: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 73: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 74: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 75: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 76: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 77: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 78: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 79: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 80: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 81: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 82: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 83: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 84: millrace.internal.v1.NodeReport
-	(*FollowerLatency)(nil),          // 85: millrace.internal.v1.FollowerLatency
-	(*ReplicaNeeds)(nil),             // 86: millrace.internal.v1.ReplicaNeeds
-	(*NeededReplica)(nil),            // 87: millrace.internal.v1.NeededReplica
-	(*LaggingReplica)(nil),           // 88: millrace.internal.v1.LaggingReplica
-	(*ReplicaProgress)(nil),          // 89: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 90: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 91: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 92: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 93: millrace.internal.v1.PingResponse
-	(*HistoryStamp)(nil),             // 94: millrace.internal.v1.HistoryStamp
-	(*BarrierRequest)(nil),           // 95: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 96: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 97: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 98: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 99: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 100: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 101: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 102: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 103: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 104: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 105: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 106: millrace.internal.v1.GossipMeta
-	(*ControlView)(nil),              // 107: millrace.internal.v1.ControlView
-	(*ViewHistory)(nil),              // 108: millrace.internal.v1.ViewHistory
-	(*ChangeResourceGroup)(nil),      // 109: millrace.internal.v1.ChangeResourceGroup
-	(*CreateQueue)(nil),              // 110: millrace.internal.v1.CreateQueue
-	(*AlterQueue)(nil),               // 111: millrace.internal.v1.AlterQueue
-	(*ChangeShareGroup)(nil),         // 112: millrace.internal.v1.ChangeShareGroup
-	(*AdoptObjects)(nil),             // 113: millrace.internal.v1.AdoptObjects
-	nil,                              // 114: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 115: millrace.internal.v1.Project.FilesEntry
-	nil,                              // 116: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 117: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 118: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 119: millrace.internal.v1.Retyping.View
-	nil,                              // 120: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 121: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 122: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 123: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 124: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	nil,                              // 125: millrace.internal.v1.AdoptObjects.AddEntry
-	(*Origin)(nil),                   // 126: millrace.internal.v1.Origin
-	(*Withheld)(nil),                 // 127: millrace.internal.v1.Withheld
-	(*ChangeAccess)(nil),             // 128: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 129: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 130: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 131: millrace.internal.v1.DropDashboard
-	(*CreateRules)(nil),              // 132: millrace.internal.v1.CreateRules
-	(*DropRules)(nil),                // 133: millrace.internal.v1.DropRules
-	(*UpdateErasure)(nil),            // 134: millrace.internal.v1.UpdateErasure
-	(*Job)(nil),                      // 135: millrace.internal.v1.Job
-	(*Erasure)(nil),                  // 136: millrace.internal.v1.Erasure
-	(*JobError)(nil),                 // 137: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 138: millrace.internal.v1.Job.State
-	(*UpgradeFinding)(nil),           // 139: millrace.internal.v1.UpgradeFinding
-	(*PartitionConfig)(nil),          // 140: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 141: millrace.internal.v1.Member
-	(*Access)(nil),                   // 142: millrace.internal.v1.Access
-	(MemberState)(0),                 // 143: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 144: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 145: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 146: millrace.internal.v1.CheckedRead
-	(*ViewInheritance)(nil),          // 147: millrace.internal.v1.ViewInheritance
-	(*v1.Column)(nil),                // 148: millrace.v1.Column
-	(*IndexDef)(nil),                 // 149: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 150: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 151: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 152: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 153: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 154: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 155: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 156: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 157: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 158: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 159: millrace.v1.Reading
-	(*ViewText)(nil),                 // 160: millrace.internal.v1.ViewText
-	(*v1.Check)(nil),                 // 161: millrace.v1.Check
-	(v1.Identity)(0),                 // 162: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 163: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 164: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 165: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 166: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 167: millrace.v1.AvroGap
-	(*TruncatedRecords)(nil),         // 168: millrace.internal.v1.TruncatedRecords
-	(*SecretDef)(nil),                // 169: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 170: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 171: millrace.internal.v1.SinkDef
-	(*RaftHistory)(nil),              // 172: millrace.internal.v1.RaftHistory
-	(*AsideKey)(nil),                 // 173: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 174: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 175: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 176: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 177: millrace.internal.v1.ExpiredRows
+	(*SetMaintenance)(nil),           // 21: millrace.internal.v1.SetMaintenance
+	(*RemoveMember)(nil),             // 22: millrace.internal.v1.RemoveMember
+	(*CreateStream)(nil),             // 23: millrace.internal.v1.CreateStream
+	(*CreateView)(nil),               // 24: millrace.internal.v1.CreateView
+	(*RebuiltView)(nil),              // 25: millrace.internal.v1.RebuiltView
+	(*RecordSwap)(nil),               // 26: millrace.internal.v1.RecordSwap
+	(*CancelReplacement)(nil),        // 27: millrace.internal.v1.CancelReplacement
+	(*SwapView)(nil),                 // 28: millrace.internal.v1.SwapView
+	(*WidenView)(nil),                // 29: millrace.internal.v1.WidenView
+	(*CancelWidening)(nil),           // 30: millrace.internal.v1.CancelWidening
+	(*RecordEventTimes)(nil),         // 31: millrace.internal.v1.RecordEventTimes
+	(*DropReplaced)(nil),             // 32: millrace.internal.v1.DropReplaced
+	(*CreateIndex)(nil),              // 33: millrace.internal.v1.CreateIndex
+	(*DropIndex)(nil),                // 34: millrace.internal.v1.DropIndex
+	(*CreatePlainView)(nil),          // 35: millrace.internal.v1.CreatePlainView
+	(*RenameObject)(nil),             // 36: millrace.internal.v1.RenameObject
+	(*CreateSchema)(nil),             // 37: millrace.internal.v1.CreateSchema
+	(*DropSchema)(nil),               // 38: millrace.internal.v1.DropSchema
+	(*CreateSequence)(nil),           // 39: millrace.internal.v1.CreateSequence
+	(*AlterSequence)(nil),            // 40: millrace.internal.v1.AlterSequence
+	(*DropSequences)(nil),            // 41: millrace.internal.v1.DropSequences
+	(*CreateType)(nil),               // 42: millrace.internal.v1.CreateType
+	(*AlterType)(nil),                // 43: millrace.internal.v1.AlterType
+	(*DropTypes)(nil),                // 44: millrace.internal.v1.DropTypes
+	(*ChangeConstraints)(nil),        // 45: millrace.internal.v1.ChangeConstraints
+	(*CreateFunction)(nil),           // 46: millrace.internal.v1.CreateFunction
+	(*ChangeLocks)(nil),              // 47: millrace.internal.v1.ChangeLocks
+	(*SetNumbers)(nil),               // 48: millrace.internal.v1.SetNumbers
+	(*CommentOn)(nil),                // 49: millrace.internal.v1.CommentOn
+	(*AlterColumns)(nil),             // 50: millrace.internal.v1.AlterColumns
+	(*Retyping)(nil),                 // 51: millrace.internal.v1.Retyping
+	(*ColumnChange)(nil),             // 52: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 53: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 54: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 55: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 56: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 57: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 58: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 59: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 60: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 61: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 62: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 63: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 64: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 65: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 66: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 67: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 68: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 69: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 70: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 71: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 72: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 73: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 74: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 75: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 76: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 77: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 78: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 79: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 80: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 81: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 82: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 83: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 84: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 85: millrace.internal.v1.NodeReport
+	(*DiskSpace)(nil),                // 86: millrace.internal.v1.DiskSpace
+	(*FollowerLatency)(nil),          // 87: millrace.internal.v1.FollowerLatency
+	(*ReplicaNeeds)(nil),             // 88: millrace.internal.v1.ReplicaNeeds
+	(*NeededReplica)(nil),            // 89: millrace.internal.v1.NeededReplica
+	(*LaggingReplica)(nil),           // 90: millrace.internal.v1.LaggingReplica
+	(*ReplicaProgress)(nil),          // 91: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 92: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 93: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 94: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 95: millrace.internal.v1.PingResponse
+	(*HistoryStamp)(nil),             // 96: millrace.internal.v1.HistoryStamp
+	(*BarrierRequest)(nil),           // 97: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 98: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 99: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 100: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 101: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 102: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 103: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 104: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 105: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 106: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 107: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 108: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 109: millrace.internal.v1.ControlView
+	(*ViewHistory)(nil),              // 110: millrace.internal.v1.ViewHistory
+	(*ChangeResourceGroup)(nil),      // 111: millrace.internal.v1.ChangeResourceGroup
+	(*CreateQueue)(nil),              // 112: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 113: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 114: millrace.internal.v1.ChangeShareGroup
+	(*AdoptObjects)(nil),             // 115: millrace.internal.v1.AdoptObjects
+	nil,                              // 116: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 117: millrace.internal.v1.Project.FilesEntry
+	nil,                              // 118: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 119: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 120: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 121: millrace.internal.v1.Retyping.View
+	nil,                              // 122: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 123: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 124: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 125: millrace.internal.v1.NodeReport.LossEntry
+	nil,                              // 126: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 127: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	nil,                              // 128: millrace.internal.v1.AdoptObjects.AddEntry
+	(*Origin)(nil),                   // 129: millrace.internal.v1.Origin
+	(*Withheld)(nil),                 // 130: millrace.internal.v1.Withheld
+	(*ChangeAccess)(nil),             // 131: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 132: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 133: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 134: millrace.internal.v1.DropDashboard
+	(*CreateRules)(nil),              // 135: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 136: millrace.internal.v1.DropRules
+	(*UpdateErasure)(nil),            // 137: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 138: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 139: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 140: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 141: millrace.internal.v1.Job.State
+	(*UpgradeFinding)(nil),           // 142: millrace.internal.v1.UpgradeFinding
+	(*PartitionConfig)(nil),          // 143: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 144: millrace.internal.v1.Member
+	(*Access)(nil),                   // 145: millrace.internal.v1.Access
+	(MemberState)(0),                 // 146: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 147: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 148: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 149: millrace.internal.v1.CheckedRead
+	(*ViewInheritance)(nil),          // 150: millrace.internal.v1.ViewInheritance
+	(*v1.Column)(nil),                // 151: millrace.v1.Column
+	(*IndexDef)(nil),                 // 152: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 153: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 154: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 155: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 156: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 157: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 158: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 159: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 160: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 161: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 162: millrace.v1.Reading
+	(*ViewText)(nil),                 // 163: millrace.internal.v1.ViewText
+	(*v1.Check)(nil),                 // 164: millrace.v1.Check
+	(v1.Identity)(0),                 // 165: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 166: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 167: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 168: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 169: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 170: millrace.v1.AvroGap
+	(*TruncatedRecords)(nil),         // 171: millrace.internal.v1.TruncatedRecords
+	(*SecretDef)(nil),                // 172: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 173: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 174: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 175: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 176: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 177: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 178: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 179: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 180: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	126, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	129, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	13,  // 1: millrace.internal.v1.Command.for_job:type_name -> millrace.internal.v1.UpdateJob
-	127, // 2: millrace.internal.v1.Command.withhold:type_name -> millrace.internal.v1.Withheld
+	130, // 2: millrace.internal.v1.Command.withhold:type_name -> millrace.internal.v1.Withheld
 	18,  // 3: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	19,  // 4: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	20,  // 5: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
-	21,  // 6: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
-	22,  // 7: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
-	23,  // 8: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	74,  // 9: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	75,  // 10: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	79,  // 11: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	72,  // 12: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	73,  // 13: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	77,  // 14: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	78,  // 15: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
-	27,  // 16: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
-	31,  // 17: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
-	32,  // 18: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
-	33,  // 19: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
-	34,  // 20: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
-	35,  // 21: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	49,  // 22: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	52,  // 23: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	53,  // 24: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	54,  // 25: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	55,  // 26: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	56,  // 27: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	57,  // 28: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	58,  // 29: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	59,  // 30: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	61,  // 31: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	65,  // 32: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	60,  // 33: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	66,  // 34: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	67,  // 35: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	68,  // 36: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	69,  // 37: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	70,  // 38: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	71,  // 39: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	128, // 40: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	48,  // 41: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	47,  // 42: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
-	36,  // 43: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
-	37,  // 44: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
-	38,  // 45: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
-	39,  // 46: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
-	40,  // 47: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
-	41,  // 48: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
-	42,  // 49: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
-	43,  // 50: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
-	44,  // 51: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	46,  // 52: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	45,  // 53: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	62,  // 54: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	64,  // 55: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	22,  // 6: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
+	23,  // 7: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
+	24,  // 8: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
+	75,  // 9: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	76,  // 10: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	80,  // 11: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	73,  // 12: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	74,  // 13: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	78,  // 14: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	79,  // 15: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	28,  // 16: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
+	32,  // 17: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
+	33,  // 18: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
+	34,  // 19: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
+	35,  // 20: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
+	36,  // 21: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
+	50,  // 22: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	53,  // 23: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	54,  // 24: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	55,  // 25: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	56,  // 26: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	57,  // 27: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	58,  // 28: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	59,  // 29: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	60,  // 30: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	62,  // 31: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	66,  // 32: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	61,  // 33: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	67,  // 34: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	68,  // 35: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	69,  // 36: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	70,  // 37: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	71,  // 38: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	72,  // 39: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	131, // 40: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	49,  // 41: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	48,  // 42: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	37,  // 43: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
+	38,  // 44: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
+	39,  // 45: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
+	40,  // 46: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
+	41,  // 47: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
+	42,  // 48: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
+	43,  // 49: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
+	44,  // 50: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
+	45,  // 51: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
+	47,  // 52: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	46,  // 53: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	63,  // 54: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	65,  // 55: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
 	16,  // 56: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	17,  // 57: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
-	63,  // 58: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	129, // 59: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	130, // 60: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	131, // 61: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
-	25,  // 62: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
-	26,  // 63: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
+	64,  // 58: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	132, // 59: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	133, // 60: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	134, // 61: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	26,  // 62: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
+	27,  // 63: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	15,  // 64: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
 	14,  // 65: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
-	28,  // 66: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
-	29,  // 67: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
-	30,  // 68: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
+	29,  // 66: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
+	30,  // 67: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
+	31,  // 68: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
 	5,   // 69: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	13,  // 70: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	107, // 71: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	109, // 72: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	110, // 73: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
-	111, // 74: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
-	112, // 75: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	132, // 76: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
-	133, // 77: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	134, // 78: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
-	113, // 79: millrace.internal.v1.Command.adopt_objects:type_name -> millrace.internal.v1.AdoptObjects
-	135, // 80: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	6,   // 81: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	136, // 82: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
-	9,   // 83: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	114, // 84: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	7,   // 85: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
-	115, // 86: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
-	126, // 87: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
-	4,   // 88: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
-	10,  // 89: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	11,  // 90: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	12,  // 91: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	4,   // 92: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	4,   // 93: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	137, // 94: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 95: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	138, // 96: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	4,   // 97: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	137, // 98: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	8,   // 99: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
-	139, // 100: millrace.internal.v1.UpdateJob.findings:type_name -> millrace.internal.v1.UpgradeFinding
-	2,   // 101: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	140, // 102: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	141, // 103: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	142, // 104: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	141, // 105: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	143, // 106: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	143, // 107: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	144, // 108: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	145, // 109: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	24,  // 110: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	146, // 111: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	147, // 112: millrace.internal.v1.RebuiltView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	148, // 113: millrace.internal.v1.RebuiltView.columns:type_name -> millrace.v1.Column
-	116, // 114: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 115: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	117, // 116: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	147, // 117: millrace.internal.v1.WidenView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	118, // 118: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	149, // 119: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	150, // 120: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 121: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	151, // 122: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	152, // 123: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	152, // 124: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	153, // 125: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	154, // 126: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	155, // 127: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	156, // 128: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	157, // 129: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	157, // 130: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	158, // 131: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 132: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 133: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	51,  // 134: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	159, // 135: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	152, // 136: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	160, // 137: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	161, // 138: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	50,  // 139: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	119, // 140: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	148, // 141: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	161, // 142: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	162, // 143: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	148, // 144: millrace.internal.v1.ColumnChange.convert:type_name -> millrace.v1.Column
-	163, // 145: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	164, // 146: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	165, // 147: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	120, // 148: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	166, // 149: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	167, // 150: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	168, // 151: millrace.internal.v1.TruncateStream.truncated:type_name -> millrace.internal.v1.TruncatedRecords
-	169, // 152: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	170, // 153: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	171, // 154: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 155: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	121, // 156: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	144, // 157: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	152, // 158: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 159: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	76,  // 160: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	140, // 161: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	140, // 162: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	140, // 163: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	81,  // 164: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	141, // 165: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 166: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	80,  // 167: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	89,  // 168: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	90,  // 169: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	122, // 170: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	86,  // 171: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 172: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
-	87,  // 173: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	88,  // 174: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
-	123, // 175: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	172, // 176: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
-	172, // 177: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
-	99,  // 178: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	100, // 179: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	143, // 180: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	84,  // 181: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	173, // 182: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	174, // 183: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	108, // 184: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
-	3,   // 185: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	124, // 186: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	175, // 187: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	144, // 188: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	144, // 189: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	176, // 190: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	175, // 191: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	125, // 192: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
-	177, // 193: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	160, // 194: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	148, // 195: millrace.internal.v1.Retyping.View.columns:type_name -> millrace.v1.Column
-	82,  // 196: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	84,  // 197: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	92,  // 198: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	97,  // 199: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	95,  // 200: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	103, // 201: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	101, // 202: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	83,  // 203: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	91,  // 204: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	93,  // 205: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	98,  // 206: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	96,  // 207: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	83,  // 208: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	102, // 209: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	203, // [203:210] is the sub-list for method output_type
-	196, // [196:203] is the sub-list for method input_type
-	196, // [196:196] is the sub-list for extension type_name
-	196, // [196:196] is the sub-list for extension extendee
-	0,   // [0:196] is the sub-list for field type_name
+	109, // 71: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	111, // 72: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	112, // 73: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	113, // 74: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	114, // 75: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	135, // 76: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	136, // 77: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	137, // 78: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	115, // 79: millrace.internal.v1.Command.adopt_objects:type_name -> millrace.internal.v1.AdoptObjects
+	21,  // 80: millrace.internal.v1.Command.set_maintenance:type_name -> millrace.internal.v1.SetMaintenance
+	138, // 81: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 82: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	139, // 83: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	9,   // 84: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	116, // 85: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	7,   // 86: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
+	117, // 87: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
+	129, // 88: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
+	4,   // 89: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
+	10,  // 90: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	11,  // 91: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	12,  // 92: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 93: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 94: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	140, // 95: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 96: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	141, // 97: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 98: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	140, // 99: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	8,   // 100: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
+	142, // 101: millrace.internal.v1.UpdateJob.findings:type_name -> millrace.internal.v1.UpgradeFinding
+	2,   // 102: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	143, // 103: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	144, // 104: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	145, // 105: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	144, // 106: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	146, // 107: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	146, // 108: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	147, // 109: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	148, // 110: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	25,  // 111: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	149, // 112: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	150, // 113: millrace.internal.v1.RebuiltView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	151, // 114: millrace.internal.v1.RebuiltView.columns:type_name -> millrace.v1.Column
+	118, // 115: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 116: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	119, // 117: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	150, // 118: millrace.internal.v1.WidenView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	120, // 119: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	152, // 120: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	153, // 121: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 122: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	154, // 123: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	155, // 124: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	155, // 125: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	156, // 126: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	157, // 127: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	158, // 128: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	159, // 129: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	160, // 130: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	160, // 131: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	161, // 132: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 133: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 134: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	52,  // 135: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	162, // 136: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	155, // 137: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	163, // 138: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	164, // 139: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	51,  // 140: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	121, // 141: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	151, // 142: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	164, // 143: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	165, // 144: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	151, // 145: millrace.internal.v1.ColumnChange.convert:type_name -> millrace.v1.Column
+	166, // 146: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	167, // 147: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	168, // 148: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	122, // 149: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	169, // 150: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	170, // 151: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	171, // 152: millrace.internal.v1.TruncateStream.truncated:type_name -> millrace.internal.v1.TruncatedRecords
+	172, // 153: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	173, // 154: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	174, // 155: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 156: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	123, // 157: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	147, // 158: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	155, // 159: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 160: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	77,  // 161: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	143, // 162: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	143, // 163: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	143, // 164: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	82,  // 165: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	144, // 166: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 167: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	81,  // 168: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	91,  // 169: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	92,  // 170: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	124, // 171: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	88,  // 172: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	87,  // 173: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
+	125, // 174: millrace.internal.v1.NodeReport.loss:type_name -> millrace.internal.v1.NodeReport.LossEntry
+	86,  // 175: millrace.internal.v1.NodeReport.disk:type_name -> millrace.internal.v1.DiskSpace
+	89,  // 176: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	90,  // 177: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
+	126, // 178: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	175, // 179: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	175, // 180: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	101, // 181: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	102, // 182: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	146, // 183: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	85,  // 184: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	176, // 185: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	177, // 186: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	110, // 187: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
+	3,   // 188: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	127, // 189: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	178, // 190: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	147, // 191: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	147, // 192: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	179, // 193: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	178, // 194: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	128, // 195: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
+	180, // 196: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	163, // 197: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	151, // 198: millrace.internal.v1.Retyping.View.columns:type_name -> millrace.v1.Column
+	83,  // 199: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	85,  // 200: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	94,  // 201: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	99,  // 202: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	97,  // 203: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	105, // 204: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	103, // 205: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	84,  // 206: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	93,  // 207: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	95,  // 208: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	100, // 209: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	98,  // 210: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	84,  // 211: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	104, // 212: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	206, // [206:213] is the sub-list for method output_type
+	199, // [199:206] is the sub-list for method input_type
+	199, // [199:199] is the sub-list for extension type_name
+	199, // [199:199] is the sub-list for extension extendee
+	0,   // [0:199] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -10764,8 +10958,9 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_DropRules)(nil),
 		(*Command_UpdateErasure)(nil),
 		(*Command_AdoptObjects)(nil),
+		(*Command_SetMaintenance)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[47].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[48].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -10784,10 +10979,10 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetMaxBehindUs)(nil),
 		(*ColumnChange_Convert)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[53].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[67].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[102].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[103].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[54].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[68].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[104].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[105].OneofWrappers = []any{
 		(*ControlView_Pause)(nil),
 		(*ControlView_Resume)(nil),
 		(*ControlView_Recompute)(nil),
@@ -10796,14 +10991,14 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ControlView_ResourceGroup)(nil),
 		(*ControlView_History)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[107].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[109].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   122,
+			NumMessages:   125,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -445,7 +445,10 @@ type ProgressRequest struct {
 	Settled        uint64 `protobuf:"varint,5,opt,name=settled,proto3" json:"settled,omitempty"`
 	UnchangedSince uint64 `protobuf:"varint,6,opt,name=unchanged_since,json=unchangedSince,proto3" json:"unchanged_since,omitempty"` // not 0: report whether the object has changed after this tick
 	// If not empty, only the tick is requested: the newest at which this node's replicas of these partitions can be read, without waiting.
-	Replicas      []uint32 `protobuf:"varint,180,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas []uint32 `protobuf:"varint,180,rep,packed,name=replicas,proto3" json:"replicas,omitempty"`
+	// If not empty, the request concerns only these partitions, and otherwise all of which the node is the primary.
+	Partitions    []uint32           `protobuf:"varint,400,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	More          []*ProgressRequest `protobuf:"bytes,401,rep,name=more,proto3" json:"more,omitempty"` // for further objects, each answered in ProgressResponse.more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -529,6 +532,20 @@ func (x *ProgressRequest) GetReplicas() []uint32 {
 	return nil
 }
 
+func (x *ProgressRequest) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *ProgressRequest) GetMore() []*ProgressRequest {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
 type ProgressResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Tick           uint64                 `protobuf:"varint,1,opt,name=tick,proto3" json:"tick,omitempty"`                                             // the least of the partitions'
@@ -537,6 +554,7 @@ type ProgressResponse struct {
 	UnclosedTick   uint64                 `protobuf:"varint,4,opt,name=unclosed_tick,json=unclosedTick,proto3" json:"unclosed_tick,omitempty"`         // a read at it sees all that was acknowledged there a moment ago; 0: any does
 	Unchanged      bool                   `protobuf:"varint,5,opt,name=unchanged,proto3" json:"unchanged,omitempty"`                                   // no row has changed after unchanged_since; false also if that is not known
 	PartitionCount uint32                 `protobuf:"varint,150,opt,name=partition_count,json=partitionCount,proto3" json:"partition_count,omitempty"` // of the cluster, as this node knows it; 0: it has never grown
+	More           []*ProgressResponse    `protobuf:"bytes,401,rep,name=more,proto3" json:"more,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -611,6 +629,13 @@ func (x *ProgressResponse) GetPartitionCount() uint32 {
 		return x.PartitionCount
 	}
 	return 0
+}
+
+func (x *ProgressResponse) GetMore() []*ProgressResponse {
+	if x != nil {
+		return x.More
+	}
+	return nil
 }
 
 type HorizonRequest struct {
@@ -5240,7 +5265,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\"&\n" +
 	"\fRetryRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\"\x0f\n" +
-	"\rRetryResponse\"\xd0\x01\n" +
+	"\rRetryResponse\"\xad\x02\n" +
 	"\x0fProgressRequest\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\bR\x04view\x12\x19\n" +
@@ -5248,7 +5273,11 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06oldest\x18\x04 \x01(\bR\x06oldest\x12\x18\n" +
 	"\asettled\x18\x05 \x01(\x04R\asettled\x12'\n" +
 	"\x0funchanged_since\x18\x06 \x01(\x04R\x0eunchangedSince\x12\x1b\n" +
-	"\breplicas\x18\xb4\x01 \x03(\rR\breplicas\"\xd4\x01\n" +
+	"\breplicas\x18\xb4\x01 \x03(\rR\breplicas\x12\x1f\n" +
+	"\n" +
+	"partitions\x18\x90\x03 \x03(\rR\n" +
+	"partitions\x12:\n" +
+	"\x04more\x18\x91\x03 \x03(\v2%.millrace.internal.v1.ProgressRequestR\x04more\"\x91\x02\n" +
 	"\x10ProgressResponse\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x1e\n" +
 	"\n" +
@@ -5258,7 +5287,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"oldestTick\x12#\n" +
 	"\runclosed_tick\x18\x04 \x01(\x04R\funclosedTick\x12\x1c\n" +
 	"\tunchanged\x18\x05 \x01(\bR\tunchanged\x12(\n" +
-	"\x0fpartition_count\x18\x96\x01 \x01(\rR\x0epartitionCount\"1\n" +
+	"\x0fpartition_count\x18\x96\x01 \x01(\rR\x0epartitionCount\x12;\n" +
+	"\x04more\x18\x91\x03 \x03(\v2&.millrace.internal.v1.ProgressResponseR\x04more\"1\n" +
 	"\x0eHorizonRequest\x12\x1f\n" +
 	"\vawait_kafka\x18\x01 \x01(\bR\n" +
 	"awaitKafka\"\x93\x03\n" +
@@ -5839,92 +5869,94 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	64, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
 	64, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
 	64, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	65, // 3: millrace.internal.v1.HorizonResponse.leadership:type_name -> millrace.internal.v1.HorizonResponse.Leadership
-	66, // 4: millrace.internal.v1.HorizonResponse.writes:type_name -> millrace.internal.v1.HorizonResponse.Write
-	67, // 5: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
-	23, // 6: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
-	68, // 7: millrace.internal.v1.WorkRequest.start:type_name -> millrace.internal.v1.WorkRequest.Start
-	21, // 8: millrace.internal.v1.LookupRequest.batch:type_name -> millrace.internal.v1.LookupRequest
-	0,  // 9: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
-	22, // 10: millrace.internal.v1.LookupResponse.batch:type_name -> millrace.internal.v1.LookupResponse
-	25, // 11: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
-	33, // 12: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	34, // 13: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	39, // 14: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	32, // 15: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	36, // 16: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	35, // 17: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	69, // 18: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
-	38, // 19: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	37, // 20: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	34, // 21: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	46, // 22: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	32, // 23: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	71, // 24: millrace.internal.v1.HealthResponse.scrub:type_name -> millrace.v1.NodeScrub
-	45, // 25: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	44, // 26: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	72, // 27: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
-	42, // 28: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	70, // 29: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
-	43, // 30: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
-	49, // 31: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	54, // 32: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	61, // 33: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	57, // 34: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
-	60, // 35: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
-	60, // 36: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
-	60, // 37: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
-	8,  // 38: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	10, // 39: millrace.internal.v1.Query.Horizon:input_type -> millrace.internal.v1.HorizonRequest
-	16, // 40: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	17, // 41: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
-	19, // 42: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
-	21, // 43: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	26, // 44: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	28, // 45: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	12, // 46: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	14, // 47: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	30, // 48: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	40, // 49: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	47, // 50: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 51: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 52: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	73, // 53: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
-	1,  // 54: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 55: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	50, // 56: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	52, // 57: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	55, // 58: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	62, // 59: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	58, // 60: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 61: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	11, // 62: millrace.internal.v1.Query.Horizon:output_type -> millrace.internal.v1.HorizonResponse
-	24, // 63: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	18, // 64: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
-	20, // 65: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
-	22, // 66: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	27, // 67: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	29, // 68: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	13, // 69: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	15, // 70: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	31, // 71: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	41, // 72: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	48, // 73: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 74: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 75: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	74, // 76: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
-	2,  // 77: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 78: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	51, // 79: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	53, // 80: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	56, // 81: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	63, // 82: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	59, // 83: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	61, // [61:84] is the sub-list for method output_type
-	38, // [38:61] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	8,  // 3: millrace.internal.v1.ProgressRequest.more:type_name -> millrace.internal.v1.ProgressRequest
+	9,  // 4: millrace.internal.v1.ProgressResponse.more:type_name -> millrace.internal.v1.ProgressResponse
+	65, // 5: millrace.internal.v1.HorizonResponse.leadership:type_name -> millrace.internal.v1.HorizonResponse.Leadership
+	66, // 6: millrace.internal.v1.HorizonResponse.writes:type_name -> millrace.internal.v1.HorizonResponse.Write
+	67, // 7: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
+	23, // 8: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
+	68, // 9: millrace.internal.v1.WorkRequest.start:type_name -> millrace.internal.v1.WorkRequest.Start
+	21, // 10: millrace.internal.v1.LookupRequest.batch:type_name -> millrace.internal.v1.LookupRequest
+	0,  // 11: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
+	22, // 12: millrace.internal.v1.LookupResponse.batch:type_name -> millrace.internal.v1.LookupResponse
+	25, // 13: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
+	33, // 14: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	34, // 15: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	39, // 16: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	32, // 17: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	36, // 18: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	35, // 19: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	69, // 20: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
+	38, // 21: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	37, // 22: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	34, // 23: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	46, // 24: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	32, // 25: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	71, // 26: millrace.internal.v1.HealthResponse.scrub:type_name -> millrace.v1.NodeScrub
+	45, // 27: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	44, // 28: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	72, // 29: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
+	42, // 30: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
+	70, // 31: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	43, // 32: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
+	49, // 33: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	54, // 34: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
+	61, // 35: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	57, // 36: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	60, // 37: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	60, // 38: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	60, // 39: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 40: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	10, // 41: millrace.internal.v1.Query.Horizon:input_type -> millrace.internal.v1.HorizonRequest
+	16, // 42: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	17, // 43: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
+	19, // 44: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
+	21, // 45: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	26, // 46: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	28, // 47: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	12, // 48: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	14, // 49: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	30, // 50: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	40, // 51: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	47, // 52: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 53: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 54: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	73, // 55: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
+	1,  // 56: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 57: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	50, // 58: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	52, // 59: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	55, // 60: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	62, // 61: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	58, // 62: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 63: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	11, // 64: millrace.internal.v1.Query.Horizon:output_type -> millrace.internal.v1.HorizonResponse
+	24, // 65: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	18, // 66: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	20, // 67: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	22, // 68: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	27, // 69: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	29, // 70: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	13, // 71: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	15, // 72: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	31, // 73: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	41, // 74: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	48, // 75: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 76: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 77: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	74, // 78: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
+	2,  // 79: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 80: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	51, // 81: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	53, // 82: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	56, // 83: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	63, // 84: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	59, // 85: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	63, // [63:86] is the sub-list for method output_type
+	40, // [40:63] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }

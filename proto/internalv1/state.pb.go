@@ -410,6 +410,7 @@ type ClusterState struct {
 	History            *RaftHistory        `protobuf:"bytes,250,opt,name=history,proto3" json:"history,omitempty"`                                                                                                                 // only in a Raft snapshot, from cluster version 19
 	ForcedTicks        []uint64            `protobuf:"varint,360,rep,packed,name=forced_ticks,json=forcedTicks,proto3" json:"forced_ticks,omitempty"`                                                                              // of the most recent forced recoveries, ascending
 	ProjectObjects     map[string]uint64   `protobuf:"bytes,361,rep,name=project_objects,json=projectObjects,proto3" json:"project_objects,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // the objects that projects have defined, each with a digest of its project and one of its initial rows
+	AddsPartitions     bool                `protobuf:"varint,400,opt,name=adds_partitions,json=addsPartitions,proto3" json:"adds_partitions,omitempty"`                                                                            // the leader adds partitions as nodes join
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -792,6 +793,13 @@ func (x *ClusterState) GetProjectObjects() map[string]uint64 {
 		return x.ProjectObjects
 	}
 	return nil
+}
+
+func (x *ClusterState) GetAddsPartitions() bool {
+	if x != nil {
+		return x.AddsPartitions
+	}
+	return false
 }
 
 // RaftHistory describes the commands that a node has applied; see package coordinator/history.
@@ -2685,21 +2693,22 @@ func (x *KafkaEntity) GetValue() []byte {
 }
 
 type Member struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`     // identity, from the data folder
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // label
-	Zone          string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
-	Grpc          string                 `protobuf:"bytes,4,opt,name=grpc,proto3" json:"grpc,omitempty"`
-	Gossip        string                 `protobuf:"bytes,5,opt,name=gossip,proto3" json:"gossip,omitempty"`
-	Http          string                 `protobuf:"bytes,6,opt,name=http,proto3" json:"http,omitempty"`
-	Weight        float64                `protobuf:"fixed64,7,opt,name=weight,proto3" json:"weight,omitempty"`
-	State         MemberState            `protobuf:"varint,8,opt,name=state,proto3,enum=millrace.internal.v1.MemberState" json:"state,omitempty"`
-	Voter         bool                   `protobuf:"varint,9,opt,name=voter,proto3" json:"voter,omitempty"`
-	Pg            string                 `protobuf:"bytes,10,opt,name=pg,proto3" json:"pg,omitempty"`
-	Broker        int32                  `protobuf:"varint,11,opt,name=broker,proto3" json:"broker,omitempty"` // the number by which Kafka's clients know it, never given again; 0: none yet
-	Kafka         string                 `protobuf:"bytes,12,opt,name=kafka,proto3" json:"kafka,omitempty"`    // where they reach it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Id                 string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`     // identity, from the data folder
+	Name               string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // label
+	Zone               string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	Grpc               string                 `protobuf:"bytes,4,opt,name=grpc,proto3" json:"grpc,omitempty"`
+	Gossip             string                 `protobuf:"bytes,5,opt,name=gossip,proto3" json:"gossip,omitempty"`
+	Http               string                 `protobuf:"bytes,6,opt,name=http,proto3" json:"http,omitempty"`
+	Weight             float64                `protobuf:"fixed64,7,opt,name=weight,proto3" json:"weight,omitempty"`
+	State              MemberState            `protobuf:"varint,8,opt,name=state,proto3,enum=millrace.internal.v1.MemberState" json:"state,omitempty"`
+	Voter              bool                   `protobuf:"varint,9,opt,name=voter,proto3" json:"voter,omitempty"`
+	Pg                 string                 `protobuf:"bytes,10,opt,name=pg,proto3" json:"pg,omitempty"`
+	Broker             int32                  `protobuf:"varint,11,opt,name=broker,proto3" json:"broker,omitempty"`                                                     // the number by which Kafka's clients know it, never given again; 0: none yet
+	Kafka              string                 `protobuf:"bytes,12,opt,name=kafka,proto3" json:"kafka,omitempty"`                                                        // where they reach it
+	MaintenanceUntilUs int64                  `protobuf:"varint,13,opt,name=maintenance_until_us,json=maintenanceUntilUs,proto3" json:"maintenance_until_us,omitempty"` // until this time its replicas are not rebuilt elsewhere; microseconds since 1970
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -2814,6 +2823,13 @@ func (x *Member) GetKafka() string {
 		return x.Kafka
 	}
 	return ""
+}
+
+func (x *Member) GetMaintenanceUntilUs() int64 {
+	if x != nil {
+		return x.MaintenanceUntilUs
+	}
+	return 0
 }
 
 // PartitionConfig is one partition's configuration. Every change of primary, in_sync or replicas raises the epoch.
@@ -5450,7 +5466,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a!millrace/internal/v1/stream.proto\x1a\x18millrace/v1/ingest.proto\"\xfd\x14\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a!millrace/internal/v1/stream.proto\x1a\x18millrace/v1/ingest.proto\"\xa7\x15\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -5515,7 +5531,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\ferased_index\x18\xf1\x01 \x01(\x04R\verasedIndex\x12<\n" +
 	"\ahistory\x18\xfa\x01 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\x12\"\n" +
 	"\fforced_ticks\x18\xe8\x02 \x03(\x04R\vforcedTicks\x12`\n" +
-	"\x0fproject_objects\x18\xe9\x02 \x03(\v26.millrace.internal.v1.ClusterState.ProjectObjectsEntryR\x0eprojectObjects\x1aA\n" +
+	"\x0fproject_objects\x18\xe9\x02 \x03(\v26.millrace.internal.v1.ClusterState.ProjectObjectsEntryR\x0eprojectObjects\x12(\n" +
+	"\x0fadds_partitions\x18\x90\x03 \x01(\bR\x0eaddsPartitions\x1aA\n" +
 	"\x13ProjectObjectsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xa2\x01\n" +
@@ -5754,7 +5771,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"depends_on\x18\t \x03(\x04R\tdependsOn\"5\n" +
 	"\vKafkaEntity\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value\"\xa5\x02\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\xd7\x02\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -5768,7 +5785,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x02pg\x18\n" +
 	" \x01(\tR\x02pg\x12\x16\n" +
 	"\x06broker\x18\v \x01(\x05R\x06broker\x12\x14\n" +
-	"\x05kafka\x18\f \x01(\tR\x05kafka\"\xeb\x01\n" +
+	"\x05kafka\x18\f \x01(\tR\x05kafka\x120\n" +
+	"\x14maintenance_until_us\x18\r \x01(\x03R\x12maintenanceUntilUs\"\xeb\x01\n" +
 	"\x0fPartitionConfig\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +

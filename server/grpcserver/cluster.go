@@ -20,6 +20,7 @@ import (
 type Members interface {
 	Grow(ctx context.Context, partitions uint32) error
 	Drain(ctx context.Context, node ids.NodeID) error
+	Maintain(ctx context.Context, node ids.NodeID, forUs int64) (untilUs int64, err error)
 	Remove(ctx context.Context, node ids.NodeID, force bool) (loss string, err error)
 	RecoverPartition(ctx context.Context, p ids.PartitionID, node string, unsafe bool) (loss string, err error)
 }
@@ -129,6 +130,20 @@ func (s *Cluster) Drain(ctx context.Context, req *millracev1.DrainRequest) (*mil
 	}
 	s.Auth.Succeeded(ctx, callActions[millracev1.Cluster_Drain_FullMethodName], req.Node)
 	return &millracev1.DrainResponse{}, nil
+}
+
+// Maintain implements millracev1.ClusterServer.
+func (s *Cluster) Maintain(ctx context.Context, req *millracev1.MaintainRequest) (*millracev1.MaintainResponse, error) {
+	id, err := s.member(req.Node)
+	if err != nil {
+		return nil, err
+	}
+	until, err := s.Coord.Maintain(ctx, id, req.DurationUs)
+	if err != nil {
+		return nil, err
+	}
+	s.Auth.Succeeded(ctx, callActions[millracev1.Cluster_Maintain_FullMethodName], req.Node)
+	return &millracev1.MaintainResponse{UntilUs: until}, nil
 }
 
 // Remove implements millracev1.ClusterServer.

@@ -45,6 +45,7 @@ var callRules = map[string]callRule{
 	millracev1.Sql_Subscribe_FullMethodName:           forClients,
 	millracev1.Cluster_Describe_FullMethodName:        forClients,
 	millracev1.Cluster_Drain_FullMethodName:           forSuperusers,
+	millracev1.Cluster_Maintain_FullMethodName:        forSuperusers,
 	millracev1.Cluster_Remove_FullMethodName:          forSuperusers,
 	millracev1.Cluster_Recover_FullMethodName:         forSuperusers,
 	millracev1.Cluster_Archive_FullMethodName:         forSuperusers,
@@ -66,13 +67,14 @@ var callRules = map[string]callRule{
 
 // callActions names the administrative calls in the audit log.
 var callActions = map[string]string{
-	millracev1.Cluster_Drain_FullMethodName:   "DRAIN NODE",
-	millracev1.Cluster_Remove_FullMethodName:  "REMOVE NODE",
-	millracev1.Cluster_Recover_FullMethodName: "RECOVER PARTITION",
-	millracev1.Cluster_Archive_FullMethodName: "SET ARCHIVE",
-	millracev1.Cluster_Grow_FullMethodName:    "GROW CLUSTER",
-	millracev1.Cluster_Scrub_FullMethodName:   "SCRUB CLUSTER",
-	millracev1.Cluster_Salvage_FullMethodName: "SALVAGE CLUSTER",
+	millracev1.Cluster_Drain_FullMethodName:    "DRAIN NODE",
+	millracev1.Cluster_Maintain_FullMethodName: "MAINTAIN NODE",
+	millracev1.Cluster_Remove_FullMethodName:   "REMOVE NODE",
+	millracev1.Cluster_Recover_FullMethodName:  "RECOVER PARTITION",
+	millracev1.Cluster_Archive_FullMethodName:  "SET ARCHIVE",
+	millracev1.Cluster_Grow_FullMethodName:     "GROW CLUSTER",
+	millracev1.Cluster_Scrub_FullMethodName:    "SCRUB CLUSTER",
+	millracev1.Cluster_Salvage_FullMethodName:  "SALVAGE CLUSTER",
 }
 
 // internalPackage is the prefix of the methods that only nodes may call.

@@ -8,7 +8,6 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/service/sources"
 )
 
@@ -39,8 +38,7 @@ func RunnerOf(c *catalogcache.Snapshot, x *Connected) ids.NodeID {
 	if !x.Sink {
 		key = sources.KeyOf(c.Streams[ids.StreamID(x.Status.Object)])
 	}
-	id, _ := c.Primary(ring.Partition([]byte(key), c.OriginalPartitions()))
-	return id
+	return c.Owner(key)
 }
 
 // withStatus fills in the status of sources or sinks from the reports of the members.

@@ -17,6 +17,7 @@ type Facts struct {
 	Shrunk       bool     // a node has been drained or removed
 	Logins       bool     // clients have to log in
 	Nodes        []Node
+	Zones        []*millracev1.Zone
 	Conflicts    []Problem // of diverged nodes and second clusters
 	Partitions   []Partition
 	Views        []View
@@ -67,6 +68,10 @@ type Node struct {
 	Apart  []string      // nodes that it doesn't reach, though both run: others lead its partitions
 	Slow   bool          // others lead its partitions, as it takes far longer for everything
 
+	Primaries   int       // the partitions that it leads
+	Maintenance time.Time // when its maintenance ends; zero: it is not in maintenance
+
+	Lossy   bool   // its links lose packets
 	Lagging bool   // it delays commits as a follower
 	Delay   string // how it delays writes without being bypassed
 
@@ -94,6 +99,7 @@ type Partition struct {
 	InSync  int
 	Short   int  // of those in sync, on nodes whose disk is nearly full
 	Copying bool // a replica is being made
+	Stuck   bool // a replica moves to or from a node whose disk is nearly full
 	Refuses bool // it takes no appends, or has no primary that answers
 }
 

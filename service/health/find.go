@@ -63,6 +63,7 @@ func Find(f Facts) []Problem {
 	out = append(out, leadership(f)...)
 	out = append(out, partitions(f)...)
 	out = append(out, fewPartitions(f)...)
+	out = append(out, zoneProblems(f)...)
 	out = append(out, protection(f)...)
 	out = append(out, accessProblems(f)...)
 	out = append(out, inconsistentTables(f.Tables)...)
@@ -110,7 +111,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, ViewDiffers, ViewReplicaDiffers, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, InputIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, ViewDiffers, ViewReplicaDiffers, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, InputIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ZoneAtRisk, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)
@@ -150,7 +151,7 @@ func partitions(f Facts) []Problem {
 				full++
 			}
 		case UnderReplicated:
-			if !p.Copying || silent { // else it fills up, as after a node has joined
+			if !p.Copying || p.Stuck || silent { // else it fills up, as after a node has joined
 				missing = append(missing, p.ID)
 			}
 		}
@@ -192,6 +193,11 @@ func node(n Node) []Problem {
 			Text:   fmt.Sprintf("the disk of node %s has no free space or inodes left, so the node cannot serve requests", n.Name),
 			Advice: "free disk space on the node; it resumes automatically"}}
 	}
+	if n.Silenced() && !n.Maintenance.IsZero() {
+		return []Problem{{Name: NodeSilent, Object: n.Name, Severity: Warning,
+			Text:   fmt.Sprintf("node %s is down for maintenance until %s", n.Name, n.Maintenance.UTC().Format(time.RFC3339)),
+			Advice: fmt.Sprintf(`start the node; or run "millrace cluster maintenance %s --end", so that its replicas are rebuilt on other nodes`, n.Name)}}
+	}
 	if n.Silenced() {
 		return []Problem{{Name: NodeSilent, Object: n.Name, Severity: Critical,
 			Text:   fmt.Sprintf("node %s has been unreachable", n.Name) + since(n.Silent),
@@ -212,14 +218,20 @@ func node(n Node) []Problem {
 		out = append(out, Problem{Name: NodeSlow, Object: n.Name, Severity: Warning,
 			Text:   fmt.Sprintf("node %s is slow: it takes seconds for work that other nodes do in milliseconds, so its primaries have moved to other nodes and its replicas are bypassed where necessary", n.Name),
 			Advice: "check its disk and network; its primaries return automatically a few minutes after it recovers"})
+	} else if n.Lossy {
+		out = append(out, lossyNode(n.Name))
 	} else if n.Lagging {
 		out = append(out, laggingNode(n.Name))
 	} else if n.Delay != "" {
 		out = append(out, delayingNode(n.Name, n.Delay))
 	}
 	if len(n.Apart) > 0 {
+		outcome := "its primaries have moved to other nodes"
+		if n.Primaries > 0 {
+			outcome = fmt.Sprintf("it is still the primary of %s, which may reject appends and stall views", count(n.Primaries, "partition"))
+		}
 		out = append(out, Problem{Name: NodeApart, Object: n.Name, Severity: Warning,
-			Text:   fmt.Sprintf("node %s and %s are running but cannot reach each other; its primaries have moved to other nodes", n.Name, list(n.Apart)),
+			Text:   fmt.Sprintf("node %s and %s are running but cannot reach each other; %s", n.Name, list(n.Apart), outcome),
 			Advice: "check the network and the firewalls between them"})
 	}
 	if len(n.Held) > 0 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/health"
 )
 
 // Describe returns the cluster's nodes and partitions. A brief description omits what only other nodes know: sizes, moves and notices.
@@ -37,7 +39,7 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 	}
 	tick, _ := mon.Coord.LastTick()
 	resp := &millracev1.DescribeResponse{
-		Cluster: c.State.ClusterId, Tick: uint64(tick), TargetReplicas: c.State.Replicas, ClusterVersion: c.State.Version,
+		Cluster: c.State.ClusterId, Tick: uint64(tick), TargetReplicas: c.State.Replicas, ClusterVersion: c.State.Version, Zones: health.Zones(c.State),
 	}
 	resp.Leader, _ = mon.Coord.Leader()
 	replicas, primaries := map[string]uint32{}, map[string]uint32{}
@@ -60,7 +62,11 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 		resp.Nodes = append(resp.Nodes, &millracev1.Node{
 			Name: m.Name, Id: m.Id, Grpc: m.Grpc, Gossip: m.Gossip, Http: m.Http, Pg: m.Pg, Zone: m.Zone, State: stateName(m.State),
 			Voter: m.Voter, Replicas: replicas[m.Id], Primaries: primaries[m.Id], Version: mon.Versions.NodeVersion(ids.NodeID(m.Id)),
+			Weight: cmp.Or(m.Weight, 1), MaintenanceUntilUs: maintenanceUntil(c, m),
 		})
+		if until := maintenanceUntil(c, m); until != 0 {
+			resp.Notices = append(resp.Notices, fmt.Sprintf("%s is in maintenance until %s", m.Name, time.UnixMicro(until).UTC().Format(time.RFC3339)))
+		}
 	}
 	if c.State.ClusterId == "" {
 		resp.Notices = append(resp.Notices, mon.Readiness.noCluster())
@@ -86,6 +92,14 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 		}
 	}
 	return resp, nil
+}
+
+// maintenanceUntil returns when a member's maintenance ends, in microseconds since 1970, or 0 if it is not in maintenance.
+func maintenanceUntil(c *catalogcache.Snapshot, m *internalv1.Member) int64 {
+	if m.MaintenanceUntilUs == 0 || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED || m.MaintenanceUntilUs <= c.Time().UnixMicro() {
+		return 0
+	}
+	return m.MaintenanceUntilUs
 }
 
 // DescribeStart is Describe for a client that a starting node cannot authenticate yet. It returns nothing of the catalog.

@@ -76,7 +76,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 		f.Shrunk = f.Shrunk || m.State == internalv1.MemberState_MEMBER_STATE_DRAINED || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED
 	}
 	f.Voters, f.Missing, _ = mon.Coord.NoQuorum()
-	f.Nodes = nodeFacts(c, overview, answers)
+	f.Nodes, f.Zones = nodeFacts(c, overview, answers), health.Zones(c.State)
 	full, conflicts := mon.explainAbsences(ctx, c, func(m *internalv1.Member) bool {
 		return overview == nil || slices.Contains(silent, m.Id) || slices.ContainsFunc(f.Nodes, func(n health.Node) bool { return n.Name == m.Name && n.Silenced() })
 	})
@@ -145,15 +145,22 @@ func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers 
 	for _, m := range o.GetMembers() {
 		status[m.Id] = m
 	}
+	primaries := map[string]int{}
+	for _, p := range c.State.Partitions {
+		primaries[p.Primary]++
+	}
 	var out []health.Node
 	for i, m := range c.State.Members {
 		if m.State == internalv1.MemberState_MEMBER_STATE_REMOVED {
 			continue
 		}
-		node := health.Node{Name: m.Name, State: stateName(m.State)}
+		node := health.Node{Name: m.Name, State: stateName(m.State), Primaries: primaries[m.Id]}
+		if until := maintenanceUntil(c, m); until != 0 {
+			node.Maintenance = time.UnixMicro(until)
+		}
 		if s := status[m.Id]; s != nil {
 			node.State, node.Silent, node.Slow = stateName(s.State), time.Duration(s.SilentUs)*time.Microsecond, s.Slow
-			node.Lagging, node.Delay = s.Lagging, s.Delay
+			node.Lossy, node.Lagging, node.Delay = s.Lossy, s.Lagging, s.Delay
 			for _, id := range s.Apart {
 				node.Apart = append(node.Apart, c.Name(id))
 			}
@@ -190,12 +197,13 @@ func partitionFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview) []h
 			refusing[led{p, m.Id}] = true
 		}
 	}
+	stuck := map[uint32]bool{}
 	for _, m := range o.GetMoves() {
-		copying[m.Partition] = true
+		copying[m.Partition], stuck[m.Partition] = true, stuck[m.Partition] || short[m.To] || short[m.From]
 	}
 	out := make([]health.Partition, len(c.State.Partitions))
 	for i, p := range c.State.Partitions {
-		out[i] = health.Partition{ID: p.Id, Copying: copying[p.Id], Refuses: p.Primary == "" || away[p.Primary] || refusing[led{p.Id, p.Primary}]}
+		out[i] = health.Partition{ID: p.Id, Copying: copying[p.Id], Stuck: stuck[p.Id], Refuses: p.Primary == "" || away[p.Primary] || refusing[led{p.Id, p.Primary}]}
 		for _, node := range p.InSync {
 			if !away[node] {
 				out[i].InSync++

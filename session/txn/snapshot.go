@@ -21,7 +21,7 @@ import (
 type snapshotKind uint8
 
 const (
-	ordinarySnapshot  snapshotKind = iota // the primaries of all partitions report their progress
+	ordinarySnapshot  snapshotKind = iota // the primaries of the inputs report their progress
 	pinnedSnapshot                        // the transaction's tick is final, so a read by key need not ask them
 	confirmedSnapshot                     // the tick may be old, and the row's primary confirms that the row has not changed since
 )
@@ -129,21 +129,19 @@ type findTick func(ctx context.Context, inputs []reading.Input, minTick, wanted 
 
 // findOrdinary returns an ordinary snapshot for a request.
 func (rd *Reader) findOrdinary(ctx context.Context, r snapshotRequest) (snap *reading.Snapshot, err error) {
-	gw, p, inputs := rd.engine.gateway, r.plan, reading.InputsOf(r.plan)
-	find := func() (*reading.Snapshot, error) {
-		var wanted ids.Tick
-		if r.purpose == forStatement || r.purpose == forClient {
-			wanted = rd.engine.written.Newest()
-		}
-		return rd.awaitSnapshot(ctx, inputs, cmp.Or(r.seen, rd.Seen), wanted, rd.finderFor(r, inputs))
+	p, inputs := r.plan, reading.InputsOf(r.plan)
+	// A transaction goes on to read other rows at its tick, and would wait for them anyway.
+	if r.key.relation != nil && rd.tc.tx.status == txIdle {
+		inputs = reading.RowInputs(rd.catalog.Snapshot(), p)
 	}
-	switch {
-	case len(inputs) == 0 && !readsTick(p): // it needs no current tick
+	var wanted ids.Tick
+	if r.purpose == forStatement || r.purpose == forClient {
+		wanted = rd.engine.written.Newest()
+	}
+	if len(inputs) == 0 && !readsTick(p) { // it needs no current tick
 		snap = &reading.Snapshot{Tick: rd.sessionBound(cmp.Or(r.seen, rd.Seen))}
-	case r.key.relation != nil && rd.tc.tx.status == txIdle && !(r.purpose == forClient && rd.readsZone()):
-		snap, err = gw.ShareSnapshot(r.key.relation, find)
-	default:
-		snap, err = find()
+	} else {
+		snap, err = rd.awaitSnapshot(ctx, inputs, cmp.Or(r.seen, rd.Seen), wanted, rd.finderFor(r, inputs))
 	}
 	if err != nil {
 		return nil, err

@@ -267,6 +267,7 @@ type DescribeResponse struct {
 	TargetReplicas uint32                 `protobuf:"varint,7,opt,name=target_replicas,json=targetReplicas,proto3" json:"target_replicas,omitempty"`
 	Notices        []string               `protobuf:"bytes,8,rep,name=notices,proto3" json:"notices,omitempty"`                                      // deviations from the configuration, such as fewer nodes than replicas
 	ClusterVersion uint32                 `protobuf:"varint,9,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // rises once all nodes run a new release, which enables that release's features
+	Zones          []*Zone                `protobuf:"bytes,10,rep,name=zones,proto3" json:"zones,omitempty"`                                         // by name; empty unless the nodes are in at least two zones
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -364,27 +365,105 @@ func (x *DescribeResponse) GetClusterVersion() uint32 {
 	return 0
 }
 
-type Node struct {
+func (x *DescribeResponse) GetZones() []*Zone {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+// Zone is a failure domain.
+type Zone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	Grpc          string                 `protobuf:"bytes,3,opt,name=grpc,proto3" json:"grpc,omitempty"`
-	Gossip        string                 `protobuf:"bytes,4,opt,name=gossip,proto3" json:"gossip,omitempty"`
-	Http          string                 `protobuf:"bytes,5,opt,name=http,proto3" json:"http,omitempty"`
-	Zone          string                 `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
-	State         string                 `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"` // joining, alive, suspect, dead, draining, drained, removed
-	Voter         bool                   `protobuf:"varint,8,opt,name=voter,proto3" json:"voter,omitempty"`
-	Replicas      uint32                 `protobuf:"varint,9,opt,name=replicas,proto3" json:"replicas,omitempty"`
-	Primaries     uint32                 `protobuf:"varint,10,opt,name=primaries,proto3" json:"primaries,omitempty"`
-	Pg            string                 `protobuf:"bytes,11,opt,name=pg,proto3" json:"pg,omitempty"`           // its address for the PostgreSQL protocol
-	Version       string                 `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"` // of the node's binary; empty while the node is unreachable
+	Nodes         uint32                 `protobuf:"varint,2,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Voters        uint32                 `protobuf:"varint,3,opt,name=voters,proto3" json:"voters,omitempty"`
+	Risk          string                 `protobuf:"bytes,4,opt,name=risk,proto3" json:"risk,omitempty"` // what the loss of the zone would stop now; empty: the cluster survives it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
+func (x *Zone) Reset() {
+	*x = Zone{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Zone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Zone) ProtoMessage() {}
+
+func (x *Zone) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Zone.ProtoReflect.Descriptor instead.
+func (*Zone) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Zone) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Zone) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *Zone) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *Zone) GetRisk() string {
+	if x != nil {
+		return x.Risk
+	}
+	return ""
+}
+
+type Node struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Name               string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id                 string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Grpc               string                 `protobuf:"bytes,3,opt,name=grpc,proto3" json:"grpc,omitempty"`
+	Gossip             string                 `protobuf:"bytes,4,opt,name=gossip,proto3" json:"gossip,omitempty"`
+	Http               string                 `protobuf:"bytes,5,opt,name=http,proto3" json:"http,omitempty"`
+	Zone               string                 `protobuf:"bytes,6,opt,name=zone,proto3" json:"zone,omitempty"`
+	State              string                 `protobuf:"bytes,7,opt,name=state,proto3" json:"state,omitempty"` // joining, alive, suspect, dead, draining, drained, removed
+	Voter              bool                   `protobuf:"varint,8,opt,name=voter,proto3" json:"voter,omitempty"`
+	Replicas           uint32                 `protobuf:"varint,9,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Primaries          uint32                 `protobuf:"varint,10,opt,name=primaries,proto3" json:"primaries,omitempty"`
+	Pg                 string                 `protobuf:"bytes,11,opt,name=pg,proto3" json:"pg,omitempty"`                                                              // its address for the PostgreSQL protocol
+	Version            string                 `protobuf:"bytes,12,opt,name=version,proto3" json:"version,omitempty"`                                                    // of the node's binary; empty while the node is unreachable
+	Weight             float64                `protobuf:"fixed64,13,opt,name=weight,proto3" json:"weight,omitempty"`                                                    // its share of the partitions, relative to the other nodes
+	MaintenanceUntilUs int64                  `protobuf:"varint,14,opt,name=maintenance_until_us,json=maintenanceUntilUs,proto3" json:"maintenance_until_us,omitempty"` // when its maintenance ends; 0: it is not in maintenance
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[5]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +475,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[5]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +488,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Node) GetName() string {
@@ -496,6 +575,20 @@ func (x *Node) GetVersion() string {
 	return ""
 }
 
+func (x *Node) GetWeight() float64 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *Node) GetMaintenanceUntilUs() int64 {
+	if x != nil {
+		return x.MaintenanceUntilUs
+	}
+	return 0
+}
+
 type Partition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -510,7 +603,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[6]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -522,7 +615,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[6]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -535,7 +628,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Partition) GetId() uint32 {
@@ -595,7 +688,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[7]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +700,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[7]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +713,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Move) GetPartition() uint32 {
@@ -681,7 +774,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[8]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +786,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[8]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +799,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DrainRequest) GetNode() string {
@@ -724,7 +817,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[9]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +829,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[9]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +842,103 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{10}
+}
+
+type MaintainRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`                                // name or ID
+	DurationUs    int64                  `protobuf:"varint,2,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"` // from now; 0 ends the maintenance
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MaintainRequest) Reset() {
+	*x = MaintainRequest{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MaintainRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MaintainRequest) ProtoMessage() {}
+
+func (x *MaintainRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MaintainRequest.ProtoReflect.Descriptor instead.
+func (*MaintainRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *MaintainRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *MaintainRequest) GetDurationUs() int64 {
+	if x != nil {
+		return x.DurationUs
+	}
+	return 0
+}
+
+type MaintainResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UntilUs       int64                  `protobuf:"varint,1,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"` // when the maintenance ends; 0: it has ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MaintainResponse) Reset() {
+	*x = MaintainResponse{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MaintainResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MaintainResponse) ProtoMessage() {}
+
+func (x *MaintainResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MaintainResponse.ProtoReflect.Descriptor instead.
+func (*MaintainResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *MaintainResponse) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
 }
 
 type RemoveRequest struct {
@@ -762,7 +951,7 @@ type RemoveRequest struct {
 
 func (x *RemoveRequest) Reset() {
 	*x = RemoveRequest{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[10]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +963,7 @@ func (x *RemoveRequest) String() string {
 func (*RemoveRequest) ProtoMessage() {}
 
 func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[10]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +976,7 @@ func (x *RemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveRequest) GetNode() string {
@@ -813,7 +1002,7 @@ type RemoveResponse struct {
 
 func (x *RemoveResponse) Reset() {
 	*x = RemoveResponse{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[11]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -825,7 +1014,7 @@ func (x *RemoveResponse) String() string {
 func (*RemoveResponse) ProtoMessage() {}
 
 func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[11]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -838,7 +1027,7 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RemoveResponse) GetLoss() string {
@@ -859,7 +1048,7 @@ type RecoverRequest struct {
 
 func (x *RecoverRequest) Reset() {
 	*x = RecoverRequest{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[12]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +1060,7 @@ func (x *RecoverRequest) String() string {
 func (*RecoverRequest) ProtoMessage() {}
 
 func (x *RecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[12]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1073,7 @@ func (x *RecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverRequest.ProtoReflect.Descriptor instead.
 func (*RecoverRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RecoverRequest) GetPartition() uint32 {
@@ -917,7 +1106,7 @@ type RecoverResponse struct {
 
 func (x *RecoverResponse) Reset() {
 	*x = RecoverResponse{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[13]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +1118,7 @@ func (x *RecoverResponse) String() string {
 func (*RecoverResponse) ProtoMessage() {}
 
 func (x *RecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[13]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1131,7 @@ func (x *RecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverResponse.ProtoReflect.Descriptor instead.
 func (*RecoverResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecoverResponse) GetLoss() string {
@@ -961,7 +1150,7 @@ type ArchiveRequest struct {
 
 func (x *ArchiveRequest) Reset() {
 	*x = ArchiveRequest{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[14]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -973,7 +1162,7 @@ func (x *ArchiveRequest) String() string {
 func (*ArchiveRequest) ProtoMessage() {}
 
 func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[14]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -986,7 +1175,7 @@ func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRequest.ProtoReflect.Descriptor instead.
 func (*ArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ArchiveRequest) GetUrl() string {
@@ -1010,7 +1199,7 @@ type ArchiveResponse struct {
 
 func (x *ArchiveResponse) Reset() {
 	*x = ArchiveResponse{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[15]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1211,7 @@ func (x *ArchiveResponse) String() string {
 func (*ArchiveResponse) ProtoMessage() {}
 
 func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[15]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1224,7 @@ func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveResponse.ProtoReflect.Descriptor instead.
 func (*ArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ArchiveResponse) GetUrl() string {
@@ -1092,7 +1281,7 @@ type ArchivePin struct {
 
 func (x *ArchivePin) Reset() {
 	*x = ArchivePin{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1293,7 @@ func (x *ArchivePin) String() string {
 func (*ArchivePin) ProtoMessage() {}
 
 func (x *ArchivePin) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[16]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1306,7 @@ func (x *ArchivePin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivePin.ProtoReflect.Descriptor instead.
 func (*ArchivePin) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ArchivePin) GetCluster() string {
@@ -1154,7 +1343,7 @@ type NodeArchive struct {
 
 func (x *NodeArchive) Reset() {
 	*x = NodeArchive{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[17]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1355,7 @@ func (x *NodeArchive) String() string {
 func (*NodeArchive) ProtoMessage() {}
 
 func (x *NodeArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[17]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1368,7 @@ func (x *NodeArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeArchive.ProtoReflect.Descriptor instead.
 func (*NodeArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeArchive) GetNode() string {
@@ -1220,7 +1409,7 @@ type ScrubRequest struct {
 
 func (x *ScrubRequest) Reset() {
 	*x = ScrubRequest{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[18]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1421,7 @@ func (x *ScrubRequest) String() string {
 func (*ScrubRequest) ProtoMessage() {}
 
 func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[18]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1434,7 @@ func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
 func (*ScrubRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ScrubRequest) GetNode() string {
@@ -1271,7 +1460,7 @@ type ScrubResponse struct {
 
 func (x *ScrubResponse) Reset() {
 	*x = ScrubResponse{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[19]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1472,7 @@ func (x *ScrubResponse) String() string {
 func (*ScrubResponse) ProtoMessage() {}
 
 func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[19]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1485,7 @@ func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
 func (*ScrubResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ScrubResponse) GetNodes() []*NodeScrub {
@@ -1323,7 +1512,7 @@ type NodeScrub struct {
 
 func (x *NodeScrub) Reset() {
 	*x = NodeScrub{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[20]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1524,7 @@ func (x *NodeScrub) String() string {
 func (*NodeScrub) ProtoMessage() {}
 
 func (x *NodeScrub) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[20]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1537,7 @@ func (x *NodeScrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeScrub.ProtoReflect.Descriptor instead.
 func (*NodeScrub) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NodeScrub) GetNode() string {
@@ -1425,7 +1614,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[21]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1626,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[21]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1639,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Damage) GetNode() string {
@@ -1525,7 +1714,7 @@ type SalvageRequest struct {
 
 func (x *SalvageRequest) Reset() {
 	*x = SalvageRequest{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[22]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1726,7 @@ func (x *SalvageRequest) String() string {
 func (*SalvageRequest) ProtoMessage() {}
 
 func (x *SalvageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[22]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1739,7 @@ func (x *SalvageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SalvageRequest.ProtoReflect.Descriptor instead.
 func (*SalvageRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SalvageRequest) GetUnsafe() bool {
@@ -1570,7 +1759,7 @@ type SalvageResponse struct {
 
 func (x *SalvageResponse) Reset() {
 	*x = SalvageResponse{}
-	mi := &file_millrace_v1_cluster_proto_msgTypes[23]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1771,7 @@ func (x *SalvageResponse) String() string {
 func (*SalvageResponse) ProtoMessage() {}
 
 func (x *SalvageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_cluster_proto_msgTypes[23]
+	mi := &file_millrace_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1784,7 @@ func (x *SalvageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SalvageResponse.ProtoReflect.Descriptor instead.
 func (*SalvageResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SalvageResponse) GetLost() []*Damage {
@@ -1637,7 +1826,7 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\tstatement\x18\x05 \x01(\tR\tstatement\x12\x1a\n" +
 	"\bobstacle\x18\x06 \x01(\tR\bobstacle\"'\n" +
 	"\x0fDescribeRequest\x12\x14\n" +
-	"\x05brief\x18\x01 \x01(\bR\x05brief\"\xce\x02\n" +
+	"\x05brief\x18\x01 \x01(\bR\x05brief\"\xf7\x02\n" +
 	"\x10DescribeResponse\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -1649,7 +1838,14 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\x05moves\x18\x06 \x03(\v2\x11.millrace.v1.MoveR\x05moves\x12'\n" +
 	"\x0ftarget_replicas\x18\a \x01(\rR\x0etargetReplicas\x12\x18\n" +
 	"\anotices\x18\b \x03(\tR\anotices\x12'\n" +
-	"\x0fcluster_version\x18\t \x01(\rR\x0eclusterVersion\"\x8e\x02\n" +
+	"\x0fcluster_version\x18\t \x01(\rR\x0eclusterVersion\x12'\n" +
+	"\x05zones\x18\n" +
+	" \x03(\v2\x11.millrace.v1.ZoneR\x05zones\"\\\n" +
+	"\x04Zone\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05nodes\x18\x02 \x01(\rR\x05nodes\x12\x16\n" +
+	"\x06voters\x18\x03 \x01(\rR\x06voters\x12\x12\n" +
+	"\x04risk\x18\x04 \x01(\tR\x04risk\"\xd8\x02\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -1663,7 +1859,9 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\tprimaries\x18\n" +
 	" \x01(\rR\tprimaries\x12\x0e\n" +
 	"\x02pg\x18\v \x01(\tR\x02pg\x12\x18\n" +
-	"\aversion\x18\f \x01(\tR\aversion\"\x9d\x01\n" +
+	"\aversion\x18\f \x01(\tR\aversion\x12\x16\n" +
+	"\x06weight\x18\r \x01(\x01R\x06weight\x120\n" +
+	"\x14maintenance_until_us\x18\x0e \x01(\x03R\x12maintenanceUntilUs\"\x9d\x01\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
@@ -1683,7 +1881,13 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\x10bytes_per_second\x18\a \x01(\x04R\x0ebytesPerSecond\"\"\n" +
 	"\fDrainRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x0f\n" +
-	"\rDrainResponse\"9\n" +
+	"\rDrainResponse\"F\n" +
+	"\x0fMaintainRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1f\n" +
+	"\vduration_us\x18\x02 \x01(\x03R\n" +
+	"durationUs\"-\n" +
+	"\x10MaintainResponse\x12\x19\n" +
+	"\buntil_us\x18\x01 \x01(\x03R\auntilUs\"9\n" +
 	"\rRemoveRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"$\n" +
@@ -1747,10 +1951,11 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\x06unsafe\x18\x01 \x01(\bR\x06unsafe\"R\n" +
 	"\x0fSalvageResponse\x12'\n" +
 	"\x04lost\x18\x01 \x03(\v2\x13.millrace.v1.DamageR\x04lost\x12\x16\n" +
-	"\x06errors\x18\x02 \x03(\tR\x06errors2\xa4\x04\n" +
+	"\x06errors\x18\x02 \x03(\tR\x06errors2\xed\x04\n" +
 	"\aCluster\x12G\n" +
 	"\bDescribe\x12\x1c.millrace.v1.DescribeRequest\x1a\x1d.millrace.v1.DescribeResponse\x12>\n" +
-	"\x05Drain\x12\x19.millrace.v1.DrainRequest\x1a\x1a.millrace.v1.DrainResponse\x12A\n" +
+	"\x05Drain\x12\x19.millrace.v1.DrainRequest\x1a\x1a.millrace.v1.DrainResponse\x12G\n" +
+	"\bMaintain\x12\x1c.millrace.v1.MaintainRequest\x1a\x1d.millrace.v1.MaintainResponse\x12A\n" +
 	"\x06Remove\x12\x1a.millrace.v1.RemoveRequest\x1a\x1b.millrace.v1.RemoveResponse\x12D\n" +
 	"\aRecover\x12\x1b.millrace.v1.RecoverRequest\x1a\x1c.millrace.v1.RecoverResponse\x12D\n" +
 	"\aArchive\x12\x1b.millrace.v1.ArchiveRequest\x1a\x1c.millrace.v1.ArchiveResponse\x12;\n" +
@@ -1770,64 +1975,70 @@ func file_millrace_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_millrace_v1_cluster_proto_rawDescData
 }
 
-var file_millrace_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_millrace_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_millrace_v1_cluster_proto_goTypes = []any{
 	(*GrowRequest)(nil),      // 0: millrace.v1.GrowRequest
 	(*GrowResponse)(nil),     // 1: millrace.v1.GrowResponse
 	(*NarrowObject)(nil),     // 2: millrace.v1.NarrowObject
 	(*DescribeRequest)(nil),  // 3: millrace.v1.DescribeRequest
 	(*DescribeResponse)(nil), // 4: millrace.v1.DescribeResponse
-	(*Node)(nil),             // 5: millrace.v1.Node
-	(*Partition)(nil),        // 6: millrace.v1.Partition
-	(*Move)(nil),             // 7: millrace.v1.Move
-	(*DrainRequest)(nil),     // 8: millrace.v1.DrainRequest
-	(*DrainResponse)(nil),    // 9: millrace.v1.DrainResponse
-	(*RemoveRequest)(nil),    // 10: millrace.v1.RemoveRequest
-	(*RemoveResponse)(nil),   // 11: millrace.v1.RemoveResponse
-	(*RecoverRequest)(nil),   // 12: millrace.v1.RecoverRequest
-	(*RecoverResponse)(nil),  // 13: millrace.v1.RecoverResponse
-	(*ArchiveRequest)(nil),   // 14: millrace.v1.ArchiveRequest
-	(*ArchiveResponse)(nil),  // 15: millrace.v1.ArchiveResponse
-	(*ArchivePin)(nil),       // 16: millrace.v1.ArchivePin
-	(*NodeArchive)(nil),      // 17: millrace.v1.NodeArchive
-	(*ScrubRequest)(nil),     // 18: millrace.v1.ScrubRequest
-	(*ScrubResponse)(nil),    // 19: millrace.v1.ScrubResponse
-	(*NodeScrub)(nil),        // 20: millrace.v1.NodeScrub
-	(*Damage)(nil),           // 21: millrace.v1.Damage
-	(*SalvageRequest)(nil),   // 22: millrace.v1.SalvageRequest
-	(*SalvageResponse)(nil),  // 23: millrace.v1.SalvageResponse
+	(*Zone)(nil),             // 5: millrace.v1.Zone
+	(*Node)(nil),             // 6: millrace.v1.Node
+	(*Partition)(nil),        // 7: millrace.v1.Partition
+	(*Move)(nil),             // 8: millrace.v1.Move
+	(*DrainRequest)(nil),     // 9: millrace.v1.DrainRequest
+	(*DrainResponse)(nil),    // 10: millrace.v1.DrainResponse
+	(*MaintainRequest)(nil),  // 11: millrace.v1.MaintainRequest
+	(*MaintainResponse)(nil), // 12: millrace.v1.MaintainResponse
+	(*RemoveRequest)(nil),    // 13: millrace.v1.RemoveRequest
+	(*RemoveResponse)(nil),   // 14: millrace.v1.RemoveResponse
+	(*RecoverRequest)(nil),   // 15: millrace.v1.RecoverRequest
+	(*RecoverResponse)(nil),  // 16: millrace.v1.RecoverResponse
+	(*ArchiveRequest)(nil),   // 17: millrace.v1.ArchiveRequest
+	(*ArchiveResponse)(nil),  // 18: millrace.v1.ArchiveResponse
+	(*ArchivePin)(nil),       // 19: millrace.v1.ArchivePin
+	(*NodeArchive)(nil),      // 20: millrace.v1.NodeArchive
+	(*ScrubRequest)(nil),     // 21: millrace.v1.ScrubRequest
+	(*ScrubResponse)(nil),    // 22: millrace.v1.ScrubResponse
+	(*NodeScrub)(nil),        // 23: millrace.v1.NodeScrub
+	(*Damage)(nil),           // 24: millrace.v1.Damage
+	(*SalvageRequest)(nil),   // 25: millrace.v1.SalvageRequest
+	(*SalvageResponse)(nil),  // 26: millrace.v1.SalvageResponse
 }
 var file_millrace_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: millrace.v1.GrowResponse.narrow:type_name -> millrace.v1.NarrowObject
-	5,  // 1: millrace.v1.DescribeResponse.nodes:type_name -> millrace.v1.Node
-	6,  // 2: millrace.v1.DescribeResponse.partitions:type_name -> millrace.v1.Partition
-	7,  // 3: millrace.v1.DescribeResponse.moves:type_name -> millrace.v1.Move
-	17, // 4: millrace.v1.ArchiveResponse.nodes:type_name -> millrace.v1.NodeArchive
-	16, // 5: millrace.v1.ArchiveResponse.pins:type_name -> millrace.v1.ArchivePin
-	20, // 6: millrace.v1.ScrubResponse.nodes:type_name -> millrace.v1.NodeScrub
-	21, // 7: millrace.v1.NodeScrub.damage:type_name -> millrace.v1.Damage
-	21, // 8: millrace.v1.SalvageResponse.lost:type_name -> millrace.v1.Damage
-	3,  // 9: millrace.v1.Cluster.Describe:input_type -> millrace.v1.DescribeRequest
-	8,  // 10: millrace.v1.Cluster.Drain:input_type -> millrace.v1.DrainRequest
-	10, // 11: millrace.v1.Cluster.Remove:input_type -> millrace.v1.RemoveRequest
-	12, // 12: millrace.v1.Cluster.Recover:input_type -> millrace.v1.RecoverRequest
-	14, // 13: millrace.v1.Cluster.Archive:input_type -> millrace.v1.ArchiveRequest
-	0,  // 14: millrace.v1.Cluster.Grow:input_type -> millrace.v1.GrowRequest
-	18, // 15: millrace.v1.Cluster.Scrub:input_type -> millrace.v1.ScrubRequest
-	22, // 16: millrace.v1.Cluster.Salvage:input_type -> millrace.v1.SalvageRequest
-	4,  // 17: millrace.v1.Cluster.Describe:output_type -> millrace.v1.DescribeResponse
-	9,  // 18: millrace.v1.Cluster.Drain:output_type -> millrace.v1.DrainResponse
-	11, // 19: millrace.v1.Cluster.Remove:output_type -> millrace.v1.RemoveResponse
-	13, // 20: millrace.v1.Cluster.Recover:output_type -> millrace.v1.RecoverResponse
-	15, // 21: millrace.v1.Cluster.Archive:output_type -> millrace.v1.ArchiveResponse
-	1,  // 22: millrace.v1.Cluster.Grow:output_type -> millrace.v1.GrowResponse
-	19, // 23: millrace.v1.Cluster.Scrub:output_type -> millrace.v1.ScrubResponse
-	23, // 24: millrace.v1.Cluster.Salvage:output_type -> millrace.v1.SalvageResponse
-	17, // [17:25] is the sub-list for method output_type
-	9,  // [9:17] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	6,  // 1: millrace.v1.DescribeResponse.nodes:type_name -> millrace.v1.Node
+	7,  // 2: millrace.v1.DescribeResponse.partitions:type_name -> millrace.v1.Partition
+	8,  // 3: millrace.v1.DescribeResponse.moves:type_name -> millrace.v1.Move
+	5,  // 4: millrace.v1.DescribeResponse.zones:type_name -> millrace.v1.Zone
+	20, // 5: millrace.v1.ArchiveResponse.nodes:type_name -> millrace.v1.NodeArchive
+	19, // 6: millrace.v1.ArchiveResponse.pins:type_name -> millrace.v1.ArchivePin
+	23, // 7: millrace.v1.ScrubResponse.nodes:type_name -> millrace.v1.NodeScrub
+	24, // 8: millrace.v1.NodeScrub.damage:type_name -> millrace.v1.Damage
+	24, // 9: millrace.v1.SalvageResponse.lost:type_name -> millrace.v1.Damage
+	3,  // 10: millrace.v1.Cluster.Describe:input_type -> millrace.v1.DescribeRequest
+	9,  // 11: millrace.v1.Cluster.Drain:input_type -> millrace.v1.DrainRequest
+	11, // 12: millrace.v1.Cluster.Maintain:input_type -> millrace.v1.MaintainRequest
+	13, // 13: millrace.v1.Cluster.Remove:input_type -> millrace.v1.RemoveRequest
+	15, // 14: millrace.v1.Cluster.Recover:input_type -> millrace.v1.RecoverRequest
+	17, // 15: millrace.v1.Cluster.Archive:input_type -> millrace.v1.ArchiveRequest
+	0,  // 16: millrace.v1.Cluster.Grow:input_type -> millrace.v1.GrowRequest
+	21, // 17: millrace.v1.Cluster.Scrub:input_type -> millrace.v1.ScrubRequest
+	25, // 18: millrace.v1.Cluster.Salvage:input_type -> millrace.v1.SalvageRequest
+	4,  // 19: millrace.v1.Cluster.Describe:output_type -> millrace.v1.DescribeResponse
+	10, // 20: millrace.v1.Cluster.Drain:output_type -> millrace.v1.DrainResponse
+	12, // 21: millrace.v1.Cluster.Maintain:output_type -> millrace.v1.MaintainResponse
+	14, // 22: millrace.v1.Cluster.Remove:output_type -> millrace.v1.RemoveResponse
+	16, // 23: millrace.v1.Cluster.Recover:output_type -> millrace.v1.RecoverResponse
+	18, // 24: millrace.v1.Cluster.Archive:output_type -> millrace.v1.ArchiveResponse
+	1,  // 25: millrace.v1.Cluster.Grow:output_type -> millrace.v1.GrowResponse
+	22, // 26: millrace.v1.Cluster.Scrub:output_type -> millrace.v1.ScrubResponse
+	26, // 27: millrace.v1.Cluster.Salvage:output_type -> millrace.v1.SalvageResponse
+	19, // [19:28] is the sub-list for method output_type
+	10, // [10:19] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_millrace_v1_cluster_proto_init() }
@@ -1835,14 +2046,14 @@ func file_millrace_v1_cluster_proto_init() {
 	if File_millrace_v1_cluster_proto != nil {
 		return
 	}
-	file_millrace_v1_cluster_proto_msgTypes[21].OneofWrappers = []any{}
+	file_millrace_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_v1_cluster_proto_rawDesc), len(file_millrace_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Cluster_Describe_FullMethodName = "/millrace.v1.Cluster/Describe"
 	Cluster_Drain_FullMethodName    = "/millrace.v1.Cluster/Drain"
+	Cluster_Maintain_FullMethodName = "/millrace.v1.Cluster/Maintain"
 	Cluster_Remove_FullMethodName   = "/millrace.v1.Cluster/Remove"
 	Cluster_Recover_FullMethodName  = "/millrace.v1.Cluster/Recover"
 	Cluster_Archive_FullMethodName  = "/millrace.v1.Cluster/Archive"
@@ -46,6 +47,11 @@ type ClusterClient interface {
 	// Errors: NOT_FOUND (UNKNOWN_NODE); FAILED_PRECONDITION (LAST_MEMBER).
 	// Retries: always safe.
 	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
+	// Maintain announces that a node will be away. Until the maintenance ends, the node's replicas are not rebuilt on other nodes.
+	//
+	// Errors: NOT_FOUND (UNKNOWN_NODE); INVALID_ARGUMENT for a negative duration, or one above seven days.
+	// Retries: always safe.
+	Maintain(ctx context.Context, in *MaintainRequest, opts ...grpc.CallOption) (*MaintainResponse, error)
 	// Remove removes a dead or drained node from the cluster.
 	//
 	// Errors: those of Drain; FAILED_PRECONDITION (LAST_IN_SYNC, LAST_VIEW_COPY).
@@ -100,6 +106,16 @@ func (c *clusterClient) Drain(ctx context.Context, in *DrainRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DrainResponse)
 	err := c.cc.Invoke(ctx, Cluster_Drain_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Maintain(ctx context.Context, in *MaintainRequest, opts ...grpc.CallOption) (*MaintainResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MaintainResponse)
+	err := c.cc.Invoke(ctx, Cluster_Maintain_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -181,6 +197,11 @@ type ClusterServer interface {
 	// Errors: NOT_FOUND (UNKNOWN_NODE); FAILED_PRECONDITION (LAST_MEMBER).
 	// Retries: always safe.
 	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
+	// Maintain announces that a node will be away. Until the maintenance ends, the node's replicas are not rebuilt on other nodes.
+	//
+	// Errors: NOT_FOUND (UNKNOWN_NODE); INVALID_ARGUMENT for a negative duration, or one above seven days.
+	// Retries: always safe.
+	Maintain(context.Context, *MaintainRequest) (*MaintainResponse, error)
 	// Remove removes a dead or drained node from the cluster.
 	//
 	// Errors: those of Drain; FAILED_PRECONDITION (LAST_IN_SYNC, LAST_VIEW_COPY).
@@ -226,6 +247,9 @@ func (UnimplementedClusterServer) Describe(context.Context, *DescribeRequest) (*
 }
 func (UnimplementedClusterServer) Drain(context.Context, *DrainRequest) (*DrainResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drain not implemented")
+}
+func (UnimplementedClusterServer) Maintain(context.Context, *MaintainRequest) (*MaintainResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Maintain not implemented")
 }
 func (UnimplementedClusterServer) Remove(context.Context, *RemoveRequest) (*RemoveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Remove not implemented")
@@ -298,6 +322,24 @@ func _Cluster_Drain_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ClusterServer).Drain(ctx, req.(*DrainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Maintain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MaintainRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Maintain(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Maintain_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Maintain(ctx, req.(*MaintainRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -424,6 +466,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Drain",
 			Handler:    _Cluster_Drain_Handler,
+		},
+		{
+			MethodName: "Maintain",
+			Handler:    _Cluster_Maintain_Handler,
 		},
 		{
 			MethodName: "Remove",

@@ -197,16 +197,16 @@ func clusterStatusKeys(t *testing.T, s *process.Node) {
 	if err := json.Unmarshal([]byte(r.out), &st); err != nil {
 		t.Fatal(err)
 	}
-	keysAre(t, r.out, "cluster", "leader", "tick", "nodes", "partitions", "moves")
+	keysAre(t, r.out, "cluster", "leader", "tick", "nodes", "partitions", "moves", "zones")
 	var nodes, parts []json.RawMessage
 	json.Unmarshal(st["nodes"], &nodes)
 	json.Unmarshal(st["partitions"], &parts)
 	if len(nodes) != 1 || len(parts) != 8 || string(st["moves"]) != "[]" {
 		t.Fatalf("%s", r.out)
 	}
-	keysAre(t, string(nodes[0]), "name", "grpc", "gossip", "http", "zone", "state", "voter", "replicas", "primaries", "pg")
+	keysAre(t, string(nodes[0]), "name", "grpc", "gossip", "http", "zone", "state", "voter", "replicas", "primaries", "pg", "weight", "maintenance_until")
 	keysAre(t, string(parts[0]), "id", "epoch", "primary", "replicas", "in_sync", "end_bytes")
-	want := fmt.Sprintf(`{"name":"solo","grpc":%q,"gossip":%q,"http":%q,"zone":"z1","state":"alive","voter":true,"replicas":8,"primaries":8,"pg":%q}`, s.GRPC, s.Gossip, s.HTTP, s.PG)
+	want := fmt.Sprintf(`{"name":"solo","grpc":%q,"gossip":%q,"http":%q,"zone":"z1","state":"alive","voter":true,"replicas":8,"primaries":8,"pg":%q,"weight":1,"maintenance_until":null}`, s.GRPC, s.Gossip, s.HTTP, s.PG)
 	if string(nodes[0]) != want {
 		t.Errorf("node\n%s, want\n%s", nodes[0], want)
 	}
