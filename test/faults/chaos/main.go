@@ -36,7 +36,7 @@ func command() int {
 	flag.IntVar(&s.replicas, "replicas", 3, "target number of replicas")
 	flag.Uint64Var(&s.seed, "seed", 0, "seed of the faults; 0: a new one")
 	flag.IntVar(&seeds, "runs", 1, "runs, each with the next seed; ends at the first with violations")
-	flag.StringVar(&kinds, "faults", "", "kinds of faults, by commas; all of "+strings.Join(nemesis.Kinds(), ",")+","+failover+" but grow and widen where not given")
+	flag.StringVar(&kinds, "faults", "", "kinds of faults, by commas; all of "+strings.Join(nemesis.Kinds(), ",")+","+failover+" but kill-zone, packet-loss, grow and widen where not given")
 	flag.StringVar(&s.dir, "dir", "", "folder for the nodes (default: a temporary one)")
 	flag.BoolVar(&s.keep, "keep", false, "keep the nodes' logs and data in any case")
 	flag.BoolVar(&s.spaces, "spaces", true, "give each node a network namespace, where root allows, to cut networks")

@@ -68,6 +68,11 @@ func newMember(number int) *member {
 
 func (m *member) name() string { return fmt.Sprint("n", m.number) }
 
+func (m *member) zone() string { return fmt.Sprint("z", m.number%3) }
+
+// replaceAfter is shorter than the default, so that some faults last long enough for replicas to be rebuilt.
+const replaceAfter = 30 * time.Second
+
 // claim waits until the machine has no fault, and keeps further ones away.
 func (m *member) claim() {
 	for m.faulty.Swap(true) {
@@ -156,6 +161,9 @@ func (w *world) start(m *member) *process {
 	cfg.Listen, cfg.Gossip, cfg.HTTP = m.address(grpcPort), m.address(gossipPort), m.address(httpPort)
 	cfg.PG, cfg.Kafka = m.address(pgPort), m.address(kafkaPort)
 	cfg.Partitions = max(w.settings.number("partitions"), 1)
+	if cfg.ReplaceAfter = replaceAfter; w.settings.flag("zones") {
+		cfg.Zone = m.zone()
+	}
 	cfg.Env, cfg.Encryption = node.Env{Network: p.network, FS: m.disk, PreviousRelease: m.previous.Load()}, w.masterKey()
 	if m.number%2 == 1 { // the other machines pass all rows through their memtables
 		cfg.Env.IngestBytes = 1

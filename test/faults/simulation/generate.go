@@ -36,9 +36,13 @@ const maxObjects = 30
 func Generate(seed uint64) Workload {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, seed)), backups: map[string][]sketch{}}
 	g.nodes, g.rows = oneOf(g, 3, 3, 3, 3, 4, 5), oneOf(g, 3, 10, 10, 100)
+	zones := seed%7 < 2
+	if seed%49 == 0 { // nine nodes cost several times as much as three
+		g.nodes = 9
+	}
 	var w Workload
-	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d seal=%d encrypt=%v",
-		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20), 1<<(seed%5), seed%3 == 0))
+	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d seal=%d encrypt=%v zones=%v",
+		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20), 1<<(seed%5), seed%3 == 0, zones))
 	if seed%4 == 2 {
 		w.Cluster.Args["previous"], g.outdated = "true", g.Perm(g.nodes)
 	}

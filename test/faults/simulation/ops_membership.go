@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -20,6 +22,8 @@ var membershipOperations = []operation{
 	{name: "join", weight: 1, concurrent: true, run: func(w *world, _ Step) { w.join() }, draw: func(g *generator) string { return g.maybe("of", table, stream) }},
 	{name: "drain", weight: 1, concurrent: true, run: drain, draw: drawMachine},
 	{name: "lose-node", weight: 1, run: loseNode, draw: drawMachine},
+	{name: "lose-zone", weight: 1, run: loseZone, draw: drawMachine},
+	{name: "maintain", weight: 1, run: maintain, draw: drawMachine},
 }
 
 // maxMachines bounds a cluster, because each node costs CPU time at every tick.
@@ -31,7 +35,7 @@ func drawMachine(g *generator) string {
 }
 
 func (w *world) join() {
-	w.skipIf(len(w.machines()) == maxMachines)
+	w.skipIf(len(w.machines()) >= maxMachines)
 	number := len(w.members)
 	for slices.ContainsFunc(w.added, func(m *member) bool { return m.number == number }) {
 		number++
@@ -104,6 +108,71 @@ func loseNode(w *world, s Step) {
 	w.replace(m)
 }
 
+// loseZone cuts the power of a whole zone. The others must accept rows and answer queries without it.
+func loseZone(w *world, s Step) {
+	w.skipIf(!w.settings.flag("zones"))
+	w.awaitRedundancy()
+	zone := w.machine(s.number("node")).zone()
+	w.operate("redundancy", "status", func(ctx context.Context, cluster administration) error {
+		status, err := cluster.Describe(ctx)
+		if err == nil && slices.ContainsFunc(status.Zones, func(z *millracev1.Zone) bool { return z.Risk != "" }) {
+			return fault.New(fault.Unavailable, "zones %v", status.Zones)
+		}
+		return err
+	})
+	w.awayFor(s, slices.DeleteFunc(w.machines(), func(m *member) bool { return m.zone() != zone }), func() {})
+}
+
+// maintain stops a node for longer than ReplaceAfter, after announcing that. It must keep its replicas.
+func maintain(w *world, s Step) {
+	m := w.machine(s.number("node"))
+	w.skipIf(slices.ContainsFunc(w.machines(), func(m *member) bool { return m.previous.Load() }))
+	w.awaitRedundancy()
+	id := w.awaitMember(m)
+	announce := func(d time.Duration) {
+		w.operate("availability", "maintenance", func(ctx context.Context, cluster administration) error {
+			_, err := cluster.Maintain(ctx, id, d)
+			if fault.HasReason(err, catalog.ReasonOlderNode) { // the last node has only just been upgraded
+				return fault.New(fault.Unavailable, "%v", err)
+			}
+			return err
+		})
+	}
+	replicas := func() (n uint32) {
+		w.operate("availability", "status", func(ctx context.Context, cluster administration) error {
+			status, err := cluster.Describe(ctx)
+			n = client.FindNode(status, id).GetReplicas()
+			return err
+		})
+		return n
+	}
+	announce(time.Hour)
+	before := replicas()
+	w.awayFor(s, []*member{m}, func() {
+		time.Sleep(replaceAfter + 10*time.Second)
+		if now := replicas(); now != before {
+			w.fail("redundancy", "%s had %d replicas before its maintenance, and has %d", m.name(), before, now)
+		}
+	})
+	announce(0)
+}
+
+// awayFor cuts the power of some machines while rows are written, and while meanwhile runs.
+func (w *world) awayFor(s Step, machines []*member, meanwhile func()) {
+	for _, m := range machines {
+		m.claim()
+		w.kill(m, true)
+	}
+	w.writeLast(s)
+	w.catchUp()
+	meanwhile()
+	for _, m := range machines {
+		w.start(m)
+		m.faulty.Store(false)
+	}
+	w.heal()
+}
+
 // writeLast inserts rows into the step's relation, if it has one. The newest writes are those most at risk.
 func (w *world) writeLast(s Step) {
 	if o := w.find(s.text("of")); o != nil {
@@ -151,9 +220,9 @@ func (w *world) awaitRedundancy() {
 		if err != nil {
 			return err
 		}
-		// The scrub has checked the damage. An unfinished upgrade costs no redundancy, nor does a healed cut, whose notice stays for five minutes.
+		// The scrub has checked the damage. An unfinished upgrade costs no redundancy.
 		status.Notices = slices.DeleteFunc(status.Notices, func(text string) bool {
-			return strings.Contains(text, "damaged data") || strings.Contains(text, "cannot reach each other") || strings.Contains(text, "upgrade is not finished")
+			return strings.Contains(text, "damaged data") || strings.Contains(text, "upgrade is not finished")
 		})
 		voters := 0
 		for _, n := range status.Nodes {

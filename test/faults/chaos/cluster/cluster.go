@@ -166,6 +166,9 @@ func (c *Cluster) KillAll() {
 func (c *Cluster) Cut(from, to *Node) error  { return c.net.cut(from.index, to.index) }
 func (c *Cluster) Join(from, to *Node) error { return c.net.join(from.index, to.index) }
 
+// Lose drops a percentage of the packets that a node receives, until it is called with 0. It needs the program nft.
+func (c *Cluster) Lose(n *Node, percent int) error { return c.net.lose(n.index, percent) }
+
 // JoinAll ends all cuts.
 func (c *Cluster) JoinAll() (err error) {
 	c.net.mu.Lock()

@@ -150,6 +150,15 @@ func (n *network) join(from, to int) error {
 	return ip("-n", n.space(from), "neigh", "del", n.host(to), "dev", "eth0")
 }
 
+// lose drops a percentage of the packets that node i receives, with nftables. 0 ends that.
+func (n *network) lose(i, percent int) error {
+	rules := "flush ruleset"
+	if percent > 0 {
+		rules = fmt.Sprintf("add table ip loss; add chain ip loss in { type filter hook input priority 0; }; add rule ip loss in iifname eth0 numgen random mod 100 < %d drop", percent)
+	}
+	return ip("netns", "exec", n.space(i), "nft", rules)
+}
+
 func (n *network) close() {
 	if !n.spaces {
 		return

@@ -98,6 +98,8 @@ func kinds() []kind {
 		{"upgrade", 40, func(n *Nemesis) bool { return n.cfg.Upgrade }, upgrade, false, (*cluster.Node).Previous},
 		{"leave-out", 3, always, leaveOut, true, anyNode},
 		{"replace", 4, always, replace, false, anyNode},
+		{"kill-zone", 4, named("kill-zone"), killZone, true, anyNode},
+		{"packet-loss", 4, named("packet-loss"), packetLoss, false, anyNode},
 		{"grow", 2, named("grow"), grow, false, anyNode},
 		{"widen", 16, named("widen"), widen, false, anyNode},
 	}, archiveKinds()...)

@@ -100,3 +100,10 @@ func flap(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) (
 	}
 	return err
 }
+
+// packetLoss drops some of the packets that a node receives, mostly for long enough that the cluster bypasses it.
+func packetLoss(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) error {
+	err := n.c.Lose(node, 2+rng.IntN(20))
+	sleep(ctx, between(rng, 5000, 40000))
+	return errors.Join(err, n.c.Lose(node, 0))
+}

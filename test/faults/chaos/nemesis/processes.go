@@ -3,7 +3,9 @@ package nemesis
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -46,6 +48,32 @@ func pause(ctx context.Context, _ *Nemesis, node *cluster.Node, rng *rand.Rand) 
 	sleep(ctx, between(rng, 100, 10000))
 	node.Resume()
 	return nil
+}
+
+// killZone kills all nodes of a zone in a healthy cluster, which must elect a leader and new primaries without them.
+func killZone(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) (err error) {
+	if why := n.heal(ctx); why != "" {
+		return errors.New("before the loss of a zone: " + why)
+	}
+	zone := slices.DeleteFunc(n.c.Nodes(), func(o *cluster.Node) bool { return o.Zone() != node.Zone() })
+	for _, o := range zone {
+		o.Kill()
+	}
+	lost := func(p *millracev1.Partition) bool {
+		return slices.ContainsFunc(zone, func(o *cluster.Node) bool { return o.Name == p.Primary })
+	}
+	for end := time.Now().Add(readyWithin); ctx.Err() == nil && err == nil; sleep(ctx, 200*time.Millisecond) {
+		if d, _ := n.c.Describe(ctx); d.GetLeader() != "" && !slices.ContainsFunc(d.Partitions, lost) {
+			break
+		} else if time.Now().After(end) {
+			err = fmt.Errorf("the cluster has not recovered from the loss of zone %s: %v", node.Zone(), d)
+		}
+	}
+	sleep(ctx, between(rng, 1000, 40000))
+	for _, o := range zone {
+		err = errors.Join(err, n.launch(o))
+	}
+	return err
 }
 
 // killAll kills all nodes at once and starts them in random order, with pauses.
