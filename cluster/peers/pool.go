@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
@@ -71,9 +72,10 @@ type peerConn struct {
 	loss    lossMeter // guarded by Pool.mu
 }
 
-// Configure updates the members' addresses and closes outdated connections.
+// Configure updates the members' addresses and closes outdated connections. It also retries failed connections at once, because the state may say that
+// a member has returned, and requests to it would fail until the next attempt.
 func (p *Pool) Configure(st *internalv1.ClusterState) {
-	var stale []*grpc.ClientConn
+	var stale, failed []*grpc.ClientConn
 	p.mu.Lock()
 	clear(p.address)
 	for _, m := range st.Members {
@@ -85,11 +87,16 @@ func (p *Pool) Configure(st *internalv1.ClusterState) {
 		if p.address[use.node] != c.address {
 			stale = append(stale, c.conn)
 			delete(p.conns, use)
+		} else if c.conn.GetState() == connectivity.TransientFailure {
+			failed = append(failed, c.conn)
 		}
 	}
 	p.mu.Unlock()
 	for _, c := range stale {
 		c.Close()
+	}
+	for _, c := range failed {
+		c.ResetConnectBackoff()
 	}
 }
 
