@@ -22,15 +22,22 @@ func (d *Durability) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.O
 	if inv.byStream == nil {
 		return 0, 0 // not configured yet
 	}
-	if inv.lacksReader(d.announced.Load(), stream) {
+	announced := d.announced.Load()
+	if inv.lacksReader(announced, stream) {
 		return 0, inv.next
 	}
 	low = math.MaxUint64
 	for _, v := range inv.views {
-		needed, _ := inv.lowWater(v, stream, p)
-		low = min(low, needed)
+		if needed, _ := inv.lowWater(v, stream, p); needed < low && !inv.dropped(announced, v) {
+			low = needed
+		}
 	}
 	return low, inv.next
+}
+
+// dropped reports whether a newer state lacks a listed view. Its DROP may have returned already, and it must not hold a log after that.
+func (inv *inventory) dropped(st *internalv1.ClusterState, v *view) bool {
+	return st.GetIndex() > inv.state.GetIndex() && catalog.ViewByID(st, uint64(v.ID)) == nil
 }
 
 // lacksReader reports whether a newer state has a view over a log that is not listed yet. Its CREATE may have returned already, and it must

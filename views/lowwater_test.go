@@ -81,3 +81,17 @@ func TestLogIsReleasedAfterBackfill(t *testing.T) {
 		return low == c.logs.ends[0]
 	})
 }
+
+func TestDroppedViewHoldsNoLog(t *testing.T) {
+	c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.FlushInterval = time.Hour })
+	c.createView(100, perKey(), false)
+	durability := c.nodes[0].rt.Durability()
+	if low, _ := durability.LowWater(testStream, 0); low != 0 {
+		t.Fatalf("a new view needs the log from offset %d", low)
+	}
+	c.unconfigured = c.nodes[0]
+	c.change(func(st *internalv1.ClusterState) { st.Views = nil })
+	if low, _ := durability.LowWater(testStream, 0); low != math.MaxUint64 {
+		t.Errorf("the dropped view needs the log from offset %d", low)
+	}
+}
