@@ -220,7 +220,7 @@ func (rt *Runtime) addGroups(plan *graph.Target, fresh []*target, durable bool) 
 // configureFeeds opens a feed for every source of some groups, from where the source is now.
 func (rt *Runtime) configureFeeds(st *internalv1.ClusterState, groups []*group) {
 	for _, g := range groups {
-		if !g.view.runs() { // one that is about to begin anew gets no new sources either
+		if !g.view.runs() { // a view that is about to restart gets no new sources either
 			continue
 		}
 		narrowed := g.narrowed

@@ -130,7 +130,7 @@ type findTick func(ctx context.Context, inputs []reading.Input, minTick, wanted 
 // findOrdinary returns an ordinary snapshot for a request.
 func (rd *Reader) findOrdinary(ctx context.Context, r snapshotRequest) (snap *reading.Snapshot, err error) {
 	p, inputs := r.plan, reading.InputsOf(r.plan)
-	// A transaction goes on to read other rows at its tick, and would wait for them anyway.
+	// A transaction may later read other rows at its tick, and would wait for them anyway.
 	if r.key.relation != nil && rd.tc.tx.status == txIdle {
 		inputs = reading.RowInputs(rd.catalog.Snapshot(), p)
 	}
