@@ -39,13 +39,13 @@ func keepChanges(w *workingState, cmd header, res *internalv1.CommandResult, c *
 		if len(objects(w.st)) >= objectLimit(w.st) {
 			return fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", objectLimit(w.st))
 		}
-		id, width := w.ids.take(), uint32(ViewWidth(w.st, w.st.Views[v]))
+		id := w.ids.take()
 		res.ObjectId, w.changed = id, true
 		w.st.Streams = append(slices.Clip(w.st.Streams), &internalv1.StreamDef{
 			CreatedTick: cmd.Tick, Configs: map[string]string{"cleanup.policy": "compact"},
 			Stream: &streamv1.Stream{
 				Id: id, Name: w.st.Views[v].Name, Format: "raw", Columns: []*millracev1.Column{{Name: "value", Type: "bytea"}},
-				Topic: &millracev1.Topic{Partitions: width, ClusterPartitions: width, LaneOf: c.View},
+				Topic: changelogTopic(w.st, w.st.Views[v]),
 			},
 		})
 	}

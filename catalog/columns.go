@@ -165,8 +165,8 @@ func followColumnChanges(w *workingState, cmd header, res *internalv1.CommandRes
 func addReplacementRows(w *workingState, cmd header, o object, def *internalv1.StreamDef, uniques []*internalv1.UniqueDef, c *internalv1.AlterColumns) uint64 {
 	next := def.Stream
 	rows := &internalv1.ViewDef{
-		Partitions: StoredWidth(w.st, StreamWidth(w.st, def.Stream)),
-		Id:         w.ids.take(), Name: o.name, Sql: def.Sql, Columns: next.Columns, CreatedTick: cmd.Tick, Table: o.log, Replaces: o.id, Schema: next.Schema,
+		Partitions: StoredWidth(w.st, StreamWidth(w.st, def.Stream)), Slots: rowSlots(w.st, def.Stream),
+		Id: w.ids.take(), Name: o.name, Sql: def.Sql, Columns: next.Columns, CreatedTick: cmd.Tick, Table: o.log, Replaces: o.id, Schema: next.Schema,
 	}
 	for _, r := range c.Unaffected { // the current rows keep the old names until the swap
 		if r.Renamed != nil || r.Sql != "" {

@@ -178,6 +178,7 @@ func stageChange(w *workingState, cmd header, res *internalv1.CommandResult, cha
 	}
 	if def.Replaces == def.Id {
 		def.CreatedTick, def.ReplacementGroup, def.KeylessPartition = cmd.Tick, group, uint32(def.Id%uint64(ViewWidth(w.st, def)))
+		def.Slots = placeView(w.st, cmd, def)
 		w.st.Views = append(slices.Clip(w.st.Views), def)
 	} else if changelogIndex(w.st, def.Replaces) >= 0 && ViewWidth(w.st, def) != ViewWidth(w.st, w.st.Views[viewIndex(w.st, def.Replaces)]) {
 		return errHasTopic(def.Name)

@@ -172,3 +172,12 @@ func checkShape(members []*internalv1.Member, want *internalv1.PartitionConfig) 
 func sameSet(a, b []string) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(e string) bool { return !slices.Contains(b, e) })
 }
+
+// LeadingNodes counts the nodes that are the primary of a partition.
+func LeadingNodes(st *internalv1.ClusterState) int {
+	nodes := map[string]bool{}
+	for _, p := range st.Partitions {
+		nodes[p.Primary] = true
+	}
+	return len(nodes)
+}

@@ -80,7 +80,10 @@ func addReplacement(w *workingState, cmd header, def *internalv1.ViewDef, old, g
 	if from := viewIndex(w.st, def.Inheritance.GetFrom()); from >= 0 {
 		was = w.st.Views[from]
 	}
-	def.KeylessPartition = was.KeylessPartition % uint32(ViewWidth(w.st, def))
+	def.KeylessPartition, def.Slots = was.KeylessPartition%uint32(ViewWidth(w.st, def)), replacementSlots(w.st, cmd, def, was)
+	if ViewWidth(w.st, def) == ViewWidth(w.st, was) {
+		def.ChosenPartitions = was.ChosenPartitions
+	}
 	w.st.Views = append(slices.Clip(w.st.Views), def)
 	w.changed = true
 	return def

@@ -53,7 +53,10 @@ const (
 
 // Changes in 0.6.0.
 const (
-	shortestReals ruleChange = release06 // new schemas did not set Reading.ShortestReals
+	coordinatorsFollowGrowth ruleChange = release06 // names were hashed to the original partitions only
+	moderateDefaultWidth     ruleChange = release06 // new objects had all partitions, in a cluster of any size
+	narrowObjectsSpread      ruleChange = release06 // tables and views occupied the lowest partitions
+	shortestReals            ruleChange = release06 // new schemas did not set Reading.ShortestReals
 )
 
 // has reports whether a change applies to the command.

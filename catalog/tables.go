@@ -43,7 +43,7 @@ func createTable(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	if err := CheckWidth(w.st, def.Stream.Name, width); err != nil {
 		return err
 	}
-	def.Stream.Topic = DirectTopic(w.st, width)
+	def.Stream.Topic = placeTable(w.st, cmd, def, width)
 	if err := checkConnector(w.st, def.Stream.Name, def.Connector); err != nil {
 		return err
 	}
@@ -60,6 +60,7 @@ func createTable(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	w.st.Streams = append(slices.Clip(w.st.Streams), def)
 	w.st.Views = append(slices.Clip(w.st.Views), &internalv1.ViewDef{
 		Id: rows, Name: def.Stream.Name, Sql: def.Sql, Columns: def.Stream.Columns, CreatedTick: cmd.Tick, Table: log, Partitions: StoredWidth(w.st, width),
+		Slots: rowSlots(w.st, def.Stream),
 	})
 	if err := addKeys(w, res, log, c.Log.Uniques, c.Log.References); err != nil {
 		return err

@@ -78,7 +78,7 @@ func createView(w *workingState, cmd header, res *internalv1.CommandResult, c *i
 		return err
 	}
 	def := proto.CloneOf(c.Def)
-	def.Id, def.CreatedTick = id, cmd.Tick
+	def.Id, def.CreatedTick, def.Slots = id, cmd.Tick, placeView(w.st, cmd, def)
 	if cmd.has(keylessPartitionByID) {
 		def.KeylessPartition = uint32(id % uint64(ViewWidth(w.st, def)))
 	}

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -29,6 +30,11 @@ func CopiesRows(def *internalv1.StreamDef) bool {
 // IsWidening reports whether a table's log is fenced or copies rows.
 func IsWidening(def *internalv1.StreamDef) bool { return IsFenced(def) || CopiesRows(def) }
 
+// WidenedLayout returns the layout that a table's log has or will have after its current widening.
+func WidenedLayout(st *internalv1.ClusterState, def *internalv1.StreamDef) ring.Topic {
+	return Layout(st, def.Stream).Widened(int(def.Widening.To), max(CurrentPartitions(st), int(def.Widening.To)), 0)
+}
+
 // MovedKeys returns a function that reports whether a key has left partition p of a table's log by a tick, so that its records there are obsolete. The
 // result is nil if the table had not been widened by then.
 func MovedKeys(log *streamv1.Stream, p ids.PartitionID, tick ids.Tick) func(key []byte) bool {
@@ -36,14 +42,15 @@ func MovedKeys(log *streamv1.Stream, p ids.PartitionID, tick ids.Tick) func(key 
 		return nil
 	}
 	layout := ring.TopicOf(log.Topic)
-	first, width := ids.PartitionID(layout.WidthAt(0)), layout.WidthAt(tick)
-	if int(first) == width {
+	first, width := layout.WidthAt(0), layout.WidthAt(tick)
+	if first == width {
 		return nil
 	}
+	slot, _ := layout.Partition(p, 0)
 	return func(key []byte) bool {
 		// A row that a client of an earlier release put into the wrong partition is not copied, so it must stay.
-		home := ring.Partition(key, width)
-		return home != p && home%first == p%first
+		home := int(ring.Partition(key, width))
+		return home != slot && home%first == slot%first
 	}
 }
 
@@ -64,7 +71,7 @@ func widenTable(w *workingState, cmd header, res *internalv1.CommandResult, c *i
 	case c.Step == internalv1.WidenTable_STEP_LIFT && current && IsFenced(def):
 		def.Widening.Phase = internalv1.TableWidening_PHASE_UNSPECIFIED
 	case c.Step == internalv1.WidenTable_STEP_SWITCH && current && IsFenced(def):
-		switchTable(w.st, cmd, def, c.LastTick)
+		switchTable(w.st, cmd, def, c)
 	case c.Step == internalv1.WidenTable_STEP_FINISH && current && CopiesRows(def):
 		err = finishWidening(w, cmd, res, def, c.LastTick)
 	default: // another step came first; the proposer sees that in the state
@@ -97,9 +104,9 @@ func fenceTable(st *internalv1.ClusterState, cmd header, res *internalv1.Command
 	}
 }
 
-// switchTable gives a fenced log its new width. last is the highest tick in the log.
-func switchTable(st *internalv1.ClusterState, cmd header, def *internalv1.StreamDef, last uint64) {
-	w, s := def.Widening, def.Stream
+// switchTable gives a fenced log its new width.
+func switchTable(st *internalv1.ClusterState, cmd header, def *internalv1.StreamDef, c *internalv1.WidenTable) {
+	w, s, last := def.Widening, def.Stream, c.LastTick
 	// Existing rows must be older than the new partitions, or their backfill would ignore keys that had not been copied by then.
 	after := max(cmd.Tick, last, w.CopiedTick, 1)
 	for _, v := range st.Views {
@@ -108,10 +115,13 @@ func switchTable(st *internalv1.ClusterState, cmd header, def *internalv1.Stream
 		}
 	}
 	if s.Topic == nil {
-		s.Topic = &millracev1.Topic{ClusterPartitions: w.From}
+		s.Topic = &millracev1.Topic{Partitions: w.From, ClusterPartitions: w.From}
 	}
+	s.Topic.Extents = ring.TopicOf(s.Topic).Widened(int(w.To), CurrentPartitions(st), ids.Tick(after)).Extents
 	s.Topic.Partitions = w.To
-	s.Topic.Extents = append(s.Topic.Extents, &millracev1.Extent{First: w.From, Count: w.To - w.From, AfterTick: after})
+	if w.ChosenPartitions = cmp.Or(w.ChosenPartitions, w.From); !c.Automatic {
+		w.ChosenPartitions = 0
+	}
 	w.Phase, w.LastOldTick = internalv1.TableWidening_PHASE_COPYING, max(last, w.LastOldTick)
 }
 
@@ -127,7 +137,7 @@ func finishWidening(w *workingState, cmd header, res *internalv1.CommandResult, 
 	rows := &internalv1.ViewDef{
 		Id: w.ids.take(), Name: old.Name, Sql: old.Sql, Columns: old.Columns, CreatedTick: cmd.Tick, Table: old.Table, Replaces: old.Id,
 		Schema: old.Schema, Indexes: old.Indexes, HistoryUs: old.HistoryUs, Partitions: StoredWidth(w.st, int(def.Widening.To)),
-		Widening: &internalv1.ViewWidening{From: old.Id},
+		Slots: rowSlots(w.st, def.Stream), Widening: &internalv1.ViewWidening{From: old.Id},
 	}
 	w.st.Views = append(slices.Clip(w.st.Views), rows)
 	res.ObjectId = rows.Id

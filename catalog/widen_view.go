@@ -82,7 +82,10 @@ func widenView(w *workingState, cmd header, res *internalv1.CommandResult, c *in
 func widerCopy(st *internalv1.ClusterState, old *internalv1.ViewDef, c *internalv1.WidenView) *internalv1.ViewDef {
 	def := proto.CloneOf(old)
 	def.Partitions, def.SwapIndex, def.FirstTick, def.NotWidened = StoredWidth(st, int(c.Partitions)), 0, 0, ""
-	def.Inheritance = c.Inheritance
+	def.Inheritance, def.ChosenPartitions = c.Inheritance, 0
+	if c.Automatic {
+		def.ChosenPartitions = cmp.Or(old.ChosenPartitions, uint32(ViewWidth(st, old)))
+	}
 	def.Widening = &internalv1.ViewWidening{From: old.Id, PlannedTick: PlannedTick(old), Watermarks: c.Watermarks}
 	if old.StartNow {
 		def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)

@@ -18,16 +18,41 @@ import (
 // ReasonStaleWidth means that a write was placed by a width that its stream or table no longer has. The writer must place it again.
 const ReasonStaleWidth = "STALE_WIDTH"
 
-// CurrentPartitions returns the number of the cluster's partitions, which is the default width of new objects.
+// CurrentPartitions returns the number of the cluster's partitions.
 func CurrentPartitions(st *internalv1.ClusterState) int { return int(st.GetPartitionCount()) }
 
-// OriginalPartitions returns the partition count with which the cluster was created. Whatever is found by the hash of a name, such as the
-// coordinator of a consumer group, uses this number, so that growth does not move it.
+// In a cluster of more than smallCluster nodes, a new object has at most moderateWidth partitions. The loss of a node then reaches few objects,
+// and the cost of an object does not grow with the cluster.
+const smallCluster, moderateWidth = 8, 16
+
+// DefaultWidth returns the width of a new object whose definition states none.
+func DefaultWidth(st *internalv1.ClusterState) int {
+	nodes := 0
+	for _, m := range st.GetMembers() {
+		if m.State != removed && m.State != internalv1.MemberState_MEMBER_STATE_DRAINED {
+			nodes++
+		}
+	}
+	if nodes > smallCluster && stateHas(st, moderateDefaultWidth) {
+		return min(CurrentPartitions(st), moderateWidth)
+	}
+	return CurrentPartitions(st)
+}
+
+// CoordinatorPartitions returns the number of partitions to which the names of groups, transactions and background tasks are hashed.
+func CoordinatorPartitions(st *internalv1.ClusterState) int {
+	if stateHas(st, coordinatorsFollowGrowth) {
+		return CurrentPartitions(st)
+	}
+	return OriginalPartitions(st)
+}
+
+// OriginalPartitions returns the partition count with which the cluster was created.
 func OriginalPartitions(st *internalv1.ClusterState) int {
 	return int(cmp.Or(st.GetOriginalPartitions(), st.GetPartitionCount()))
 }
 
-// ViewWidth returns the width of a view, or of a table's rows. The view occupies the cluster's partitions below that number.
+// ViewWidth returns the width of a view, or of a table's rows.
 func ViewWidth(st *internalv1.ClusterState, v *internalv1.ViewDef) int {
 	return cmp.Or(int(v.GetPartitions()), OriginalPartitions(st))
 }
@@ -86,5 +111,8 @@ func newWidth(st *internalv1.ClusterState, def *internalv1.StreamDef) int {
 	if def.Internal {
 		return cmp.Or(int(def.Stream.Topic.GetPartitions()), OriginalPartitions(st))
 	}
-	return int(cmp.Or(def.Stream.Topic.GetPartitions(), def.Stream.Source.GetPartitions(), st.PartitionCount))
+	if def.Stream.Source != nil {
+		return int(cmp.Or(def.Stream.Topic.GetPartitions(), def.Stream.Source.Partitions, st.PartitionCount))
+	}
+	return cmp.Or(int(def.Stream.Topic.GetPartitions()), DefaultWidth(st))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/network"
+	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -156,7 +157,7 @@ func DefaultConfig() Config {
 		Ticks: TickConfig{
 			Fast: 2 * time.Millisecond, Full: 20 * time.Millisecond, Lazy: 250 * time.Millisecond, Quiet: 100 * time.Millisecond, LazyBytes: 1 << 20,
 			Still: 560 * time.Millisecond, Hold: 50 * time.Millisecond, StillAfter: time.Second, Window: 3 * time.Second,
-			FullPending: 8 << 20, FullBehind: 32, PerNode: 400 * time.Microsecond,
+			FullPending: 8 << 20, FullBehind: 32, PerNode: ticks.PerNode,
 			ReportActive: 10 * time.Millisecond, ReportQuiet: 610 * time.Millisecond,
 		},
 		Detection: DetectionConfig{

@@ -28,7 +28,7 @@ type oracle struct {
 	work   workload
 	// followed: what becomes of records goes on to other systems, though nobody waits for it.
 	followed bool
-	leading  int // nodes with primaries
+	span     int // see tickSpan
 
 	onDemand bool      // the last tick told the nodes to ask for the next
 	asked    bool      // one has since
@@ -95,9 +95,9 @@ func (o *oracle) lazy(now time.Time) bool {
 	return o.active(now) && o.pace(now) > max(o.cfg.Full, o.floor())
 }
 
-// floor is the shortest interval for the size of the cluster.
+// floor is the shortest interval for the size of the cluster and its objects.
 func (o *oracle) floor() time.Duration {
-	return min(o.cfg.PerNode*time.Duration(o.leading), o.cfg.Lazy)
+	return min(o.cfg.PerNode*time.Duration(o.span), o.cfg.Lazy)
 }
 
 // unhurried is the pace while nobody waits. Much that is appended comes in more ticks, so that views work on it in pieces that fit their caches.

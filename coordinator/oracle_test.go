@@ -351,7 +351,7 @@ func TestOracleRandom(t *testing.T) {
 func TestTickFloor(t *testing.T) {
 	for leading, want := range map[int]int{3: 500, 10: 250, 50: 50, 250: 10} {
 		r := startOracle(t, 0, testWall)
-		r.o.leading, r.o.work.lively = leading, true
+		r.o.span, r.o.work.lively = leading, true
 		at := r.now
 		for range 100 {
 			r.o.activity(r.now)

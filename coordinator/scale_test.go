@@ -31,10 +31,10 @@ func TestScale(t *testing.T) {
 			r.st.Partitions[i] = p
 		}
 		o := newOracle(DefaultConfig().Ticks, 0, r.o.now)
-		o.leading = leadingNodes(r.st)
-		t.Logf("%3d nodes: %d lead, ticks at least %v apart", nodes, o.leading, o.hurried())
-		if o.leading != nodes {
-			t.Errorf("%d of %d nodes lead a partition", o.leading, nodes)
+		o.span = tickSpan(r.st)
+		t.Logf("%3d nodes: %d lead, ticks at least %v apart", nodes, o.span, o.hurried())
+		if o.span != nodes {
+			t.Errorf("%d of %d nodes lead a partition", o.span, nodes)
 		}
 		measure := func(event string, change func()) {
 			before, index, copies := r.st, r.index, 0

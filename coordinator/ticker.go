@@ -3,6 +3,7 @@ package coordinator
 import (
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -64,7 +65,7 @@ func (l *leadership) tick(now time.Time) time.Time {
 	}
 	st := l.c.State()
 	if st != l.ticked {
-		l.ticked, l.oracle.followed, l.oracle.leading = st, goesOn(st), leadingNodes(st)
+		l.ticked, l.oracle.followed, l.oracle.span = st, goesOn(st), tickSpan(st)
 	}
 	l.newest = tickMark{tick: t, index: st.Index, term: l.term, lazy: l.oracle.lazy(now), onDemand: l.oracle.onDemand}
 	l.c.ticks.offer(l.newest, now)
@@ -74,13 +75,17 @@ func (l *leadership) tick(now time.Time) time.Time {
 	return l.oracle.due(now)
 }
 
-// leadingNodes counts the nodes that are the primary of a partition.
-func leadingNodes(st *internalv1.ClusterState) int {
-	nodes := map[string]bool{}
-	for _, p := range st.Partitions {
-		nodes[p.Primary] = true
+// tickSpan returns the number of nodes for which ticks are spaced: those that the narrowest of the users' tables and views can span. Wider views
+// read several ticks at a time. A tick also costs a few messages for each node, so the result is at least a quarter of the nodes.
+func tickSpan(st *internalv1.ClusterState) int {
+	nodes := catalog.LeadingNodes(st)
+	span := nodes
+	for _, v := range st.Views {
+		if width := catalog.ViewWidth(st, v); width < span && !v.Alert.GetBuiltIn() && !catalog.StreamByID(st, v.Table).GetInternal() {
+			span = width
+		}
 	}
-	return len(nodes)
+	return max(span, nodes/4)
 }
 
 // reportDue reports whether the leader's own report is due. The caller holds mu.

@@ -5,10 +5,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/ring"
 )
 
 // clusterView has the cluster state that the host last applied. Host.Configure holds mu while it applies a state to the replicas, so mu
@@ -58,6 +60,13 @@ func (c *clusterView) primaryOf(p ids.PartitionID) (ids.NodeID, error) {
 		return ids.NodeID(all[p].Primary), nil
 	}
 	return "", fault.New(fault.Unavailable, "partition %d has no primary", p)
+}
+
+// widenedLayout returns the layout of a table's log after its current widening.
+func (c *clusterView) widenedLayout(def *internalv1.StreamDef) ring.Topic {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return catalog.WidenedLayout(c.state, def)
 }
 
 // Streams implements compaction.Cluster.

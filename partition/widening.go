@@ -34,18 +34,20 @@ type WideningClient struct {
 func (wc *WideningClient) CheckWidening(ctx context.Context, def *internalv1.StreamDef) (ids.Tick, error) {
 	w, copying := def.Widening, catalog.CopiesRows(def)
 	requests := map[ids.NodeID]*internalv1.WideningCheckRequest{}
-	for p := range w.To { // a fenced table's new partitions are asked too, so that it does not switch to one that is unavailable
-		if copying && p < w.From {
+	layout := wc.cluster.widenedLayout(def)
+	for slot := range layout.Partitions { // a fenced table's new partitions are asked too, so that it does not switch to one that is unavailable
+		if copying && slot < int(w.From) {
 			continue
 		}
-		node, err := wc.cluster.primaryOf(ids.PartitionID(p))
+		p, _ := layout.Place(slot)
+		node, err := wc.cluster.primaryOf(p)
 		if err != nil {
 			return 0, err
 		}
 		if requests[node] == nil {
 			requests[node] = &internalv1.WideningCheckRequest{Log: def.Stream.Id, Attempt: w.Attempt, Copying: copying}
 		}
-		requests[node].Partitions = append(requests[node].Partitions, p)
+		requests[node].Partitions = append(requests[node].Partitions, uint32(p))
 	}
 	var mu sync.Mutex
 	var last ids.Tick

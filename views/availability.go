@@ -69,7 +69,7 @@ func (r *repairRound) availabilityFromLogs(v *view, exact bool) (out availabilit
 		if s.Log == nil || s.Log.TimesOnly || !r.rp.inputs.MayTruncate(s.Log) || s.Log.Compacted() && !exact {
 			continue
 		}
-		for p := range ids.PartitionID(s.Span) {
+		for _, p := range s.Slots {
 			switch start, since, err := r.rp.logs.Start(p, s.Log.StoredIn()); {
 			case err != nil && slices.Contains(r.inv.primaries, p):
 				out = undecided

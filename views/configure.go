@@ -50,6 +50,7 @@ func (rt *Runtime) configure(st *internalv1.ClusterState) {
 	}
 	if placed {
 		rt.closed.Resize(int(st.PartitionCount))
+		rt.inputs.Place(st)
 		rt.exchange.Configure(st)
 		rt.ship.PrepareMoves(st)
 	}
@@ -396,8 +397,8 @@ func (g *group) remove(t *target) int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.state.Remove(t.at)
-	g.byPart = slices.Clone(g.byPart)
-	g.byPart[t.p] = nil
+	g.bySlot = slices.Clone(g.bySlot)
+	g.bySlot[t.at.Slot] = nil
 	g.targets = slices.DeleteFunc(slices.Clone(g.targets), func(o *target) bool { return o == t })
 	g.narrowed = true
 	g.signal()

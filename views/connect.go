@@ -87,7 +87,7 @@ func (rt *Runtime) changedViews(inv *inventory, all bool) (changed, replaced []*
 			remaining++
 		}
 		// A view that has failed stops its readers, and ships its stored state without targets.
-		if all || listed != v || !v.runs() || len(inv.parts[id].targets) != len(v.Targets)*len(below(inv.primaries, v.Partitions)) {
+		if all || listed != v || !v.runs() || len(inv.parts[id].targets) != len(v.Targets)*len(v.Slots.Among(inv.primaries)) {
 			visited[id], changed = true, append(changed, v)
 		} else if len(v.Uses) > 0 {
 			readers = append(readers, v)
@@ -161,7 +161,7 @@ func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ord
 			rt.failView(v, err)
 			break
 		}
-		for _, p := range below(ordered, plan.Span) {
+		for _, p := range plan.Slots.Among(ordered) {
 			k := sourceKey{v.ID, plan.Index, p}
 			if up := rt.reg.upstream(plan, p); rt.reg.sources[k] == nil && (plan.Log != nil || up != nil) {
 				rt.reg.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
@@ -174,7 +174,7 @@ func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ord
 func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []ids.PartitionID, first bool) {
 	for _, plan := range v.Targets {
 		var fresh []*target
-		for _, p := range below(ordered, v.Partitions) {
+		for _, p := range v.Slots.Among(ordered) {
 			k := targetKey{v.ID, plan.Index, p}
 			if rt.reg.targets[k] != nil || !rt.recovery.mayLoad(k) {
 				continue
@@ -209,7 +209,7 @@ func (rt *Runtime) addGroups(plan *graph.Target, fresh []*target, durable bool) 
 	}
 	if !plan.HasLocalInput {
 		durable = durable && !slices.ContainsFunc(fresh, func(t *target) bool { return rt.reg.followed(t.p) })
-		rt.reg.groups = append(rt.reg.groups, newGroup(rt, plan, plan.Inflows(0), fresh, durable))
+		rt.reg.groups = append(rt.reg.groups, newGroup(rt, plan, plan.Inflows(fresh[0].p), fresh, durable))
 		return
 	}
 	for _, t := range fresh {
@@ -286,12 +286,6 @@ func closeFeeds(feeds []*exchange.Feed) {
 	for _, f := range feeds {
 		f.Close()
 	}
-}
-
-// below returns the partitions of a sorted list that are below a width.
-func below(sorted []ids.PartitionID, width int) []ids.PartitionID {
-	n, _ := slices.BinarySearch(sorted, ids.PartitionID(width))
-	return sorted[:n]
 }
 
 // checkInventory compares the published inventory, and the readers of each target, with those that a complete pass finds.

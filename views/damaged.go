@@ -81,7 +81,7 @@ func (rp *Repairer) isolateDamage(found []storage.DamagedRange) []*damagedRange 
 	for _, v := range rp.reg.views {
 		v.reload = v.metDamage()
 		for _, r := range changed {
-			v.reload = v.reload || slices.ContainsFunc(below(rp.all.Load().primaries, v.Partitions), func(p ids.PartitionID) bool { return r.Covers(v.ID, p) })
+			v.reload = v.reload || slices.ContainsFunc(v.Slots.Among(rp.all.Load().primaries), func(p ids.PartitionID) bool { return r.Covers(v.ID, p) })
 		}
 		reload = reload || v.reload
 	}

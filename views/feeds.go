@@ -27,7 +27,7 @@ func (g *group) open(src int, from exchange.Endpoint, old *exchange.Feed) *excha
 	req := source.Request{Consumer: in.Consumer, TimesOnly: in.Leaf < 0, Position: pos, Window: window, Durable: sub.durable, Swapped: !g.view.inheriting.Load()}
 	for _, t := range g.targets {
 		req.LastResort = req.LastResort || t.lastResort && !g.state.Heard(src)
-		req.Targets = append(req.Targets, t.p)
+		req.Targets = append(req.Targets, t.at.Slot)
 		if t.loaded.Tick < g.view.Created && !g.derived(src) {
 			req.Stops = append(req.Stops, t.loaded.Positions[src].Offset)
 		}

@@ -30,8 +30,8 @@ type group struct {
 	mu      sync.Mutex // held for bookkeeping alone, never while rows are worked on
 	state   *progress.Group[delivery]
 	feeds   []subscription // by source
-	targets []*target      // this and byPart are never changed in place
-	byPart  []*target
+	targets []*target      // this and bySlot are never changed in place
+	bySlot  []*target
 	waiters []*waiter
 	missing []lostInput
 	room    []progress.Rows[delivery] // for Receive, empty in between
@@ -76,7 +76,7 @@ type (
 func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets []*target, durable bool) *group {
 	v := targets[0].view
 	g := &group{
-		rt: rt, view: v, plan: plan, sources: sources, feeds: make([]subscription, len(sources)), targets: targets, byPart: make([]*target, v.Partitions),
+		rt: rt, view: v, plan: plan, sources: sources, feeds: make([]subscription, len(sources)), targets: targets, bySlot: make([]*target, v.Partitions),
 	}
 	shape := progress.Shape{Created: v.Created, Derived: !plan.ResumesBackfill(), Clock: plan.Clock(sources)}
 	for _, s := range sources {
@@ -88,8 +88,8 @@ func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets [
 	shareCuts(targets)
 	at := make([]*progress.Target[delivery], len(targets))
 	for i, t := range targets {
-		at[i] = progress.NewTarget[delivery](t.p, t.standing(), t.loaded)
-		t.at, t.group, g.byPart[t.p] = at[i], g, t
+		at[i] = progress.NewTarget[delivery](v.Slots.Of(t.p), t.standing(), t.loaded)
+		t.at, t.group, g.bySlot[at[i].Slot] = at[i], g, t
 	}
 	g.state = progress.NewGroup(shape, at)
 	g.awaitsPatch.Store(slices.ContainsFunc(targets, (*target).awaitsPatch))
@@ -114,7 +114,7 @@ func (g *group) Receive(f *exchange.Feed, st *shuffle.Step, cost int64) {
 	g.catchUp()
 	rows := g.room[:0]
 	counted := st.Counts == dataflow.Counts{} || f.Input.Consumer != 0 // else each consumer would count
-	counter := f.Input.Source.LocalTarget(f.Partition)
+	counter := f.Input.Source.LocalTarget(g.sources[f.Index].Slot)
 	for _, p := range st.Parts {
 		d := delivery{part: p, feed: f}
 		if p.Target == counter && !counted {
@@ -157,7 +157,7 @@ func (g *group) follow(e progress.Effects[delivery]) (wake []*target) {
 	}
 	wake = make([]*target, len(e.Wake))
 	for i, t := range e.Wake {
-		wake[i] = g.byPart[t.Partition]
+		wake[i] = g.bySlot[t.Slot]
 	}
 	return wake
 }
@@ -200,7 +200,7 @@ func (g *group) advance() progress.Effects[delivery] {
 		}
 		in := g.plan.Inputs[g.sources[at].Input]
 		switch b, s := g.rt.closed, in.Source; {
-		case s.Log == nil && in.Local && in.Span == g.view.Partitions: // it may be further than other partitions, of which this node may not even hear
+		case s.Log == nil && in.Colocated: // it may be further than other partitions, of which this node may not even hear
 			g.showOutput(at)
 		case s.Log == nil:
 			g.showOutputs(s, at, end)

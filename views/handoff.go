@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
 )
 
 // A stage stores its output for the stages that read it, which resume from their own stored state after a crash. Most of that is unnecessary
@@ -73,17 +74,17 @@ func (o *output) eachReader(inv *inventory, fn func(r *target, src int)) {
 				if in.Source != s.Plan() {
 					continue
 				}
-				first, end := 0, s.Plan().View.Partitions
+				readers := plan.View.Slots
 				if in.Local { // a stage of the same view, so it reads only this partition
-					first, end = int(o.p), int(o.p)+1
+					readers = graph.Slots{o.p}
 				}
-				for p := ids.PartitionID(first); int(p) < end; p++ {
+				for _, p := range readers {
 					at := 0
 					for _, before := range plan.Inputs[:i] {
 						at += before.InflowCount(p)
 					}
 					if !in.Local {
-						at += int(o.p)
+						at += int(in.Source.Slots.Of(o.p))
 					}
 					fn(inv.target(targetKey{s.Plan().View.ID, plan.Index, p}), at)
 				}

@@ -301,7 +301,7 @@ func (v *view) swapsWhenSecured() bool {
 func (v *view) addInheritance(st *internalv1.ViewStats, targets []*target, primaries []ids.PartitionID) {
 	switch {
 	case st.State != StateLive:
-	case v.inheriting.Load() && len(targets) < len(v.Targets)*len(below(primaries, v.Partitions)):
+	case v.inheriting.Load() && len(targets) < len(v.Targets)*len(v.Slots.Among(primaries)):
 		st.State, st.Progress = StateBackfilling, 0
 	case v.swapsWhenSecured() && slices.ContainsFunc(targets, func(t *target) bool { return t.group == nil || !t.group.secured.Load() }):
 		st.State = StateBackfilling

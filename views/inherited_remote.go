@@ -11,7 +11,12 @@ import (
 	"github.com/millrace/millrace/views/shipping"
 )
 
-// The new partitions of a wider copy share the state of the old partition to which they are congruent. Its primary keeps it until the swap.
+// The new partitions of a wider copy share the state of the old slot to which theirs are congruent. Its primary keeps it until the swap.
+
+// parentPartition returns the partition of the old view whose state a partition of its wider copy shares.
+func parentPartition(wider, old *view, p ids.PartitionID) ids.PartitionID {
+	return old.Slots[int(wider.Slots.Of(p))%old.Partitions]
+}
 
 // stateFetch is inherited state that another node has.
 type stateFetch struct {
@@ -22,7 +27,7 @@ type stateFetch struct {
 
 // surveyNewPartition looks for the state of a partition that the old view does not have. Called with registry.mu held.
 func (s *inheritance) surveyNewPartition(r *inheritanceRound, v, old *view, p ids.PartitionID) {
-	from := p % ids.PartitionID(old.Partitions)
+	from := parentPartition(v, old, p)
 	if node := ids.NodeID(s.reg.state.Partitions[from].Primary); node != s.reg.self {
 		if node != "" {
 			r.fetches = append(r.fetches, stateFetch{v, old, p, node})
@@ -103,7 +108,7 @@ func (s *inheritance) wantsLocked(f stateFetch) bool {
 }
 
 func (s *inheritance) fetch(ctx context.Context, f stateFetch) {
-	state := newInheritedState(f.old.View, f.replacement.Created, f.p%ids.PartitionID(f.old.Partitions))
+	state := newInheritedState(f.old.View, f.replacement.Created, parentPartition(f.replacement, f.old, f.p))
 	defer state.release()
 	switch err := s.download(ctx, f, state); {
 	case errors.Is(err, fault.Of(fault.Stale)):

@@ -74,14 +74,14 @@ func (inv *inventory) createdAfter(tick ids.Tick) []*view {
 func (r *registry) partsOf(v *view, primaries []ids.PartitionID) viewParts {
 	out := viewParts{map[targetKey]*target{}, map[sourceKey]*source.Source{}}
 	for _, plan := range v.Targets {
-		for _, p := range below(primaries, v.Partitions) {
+		for _, p := range v.Slots.Among(primaries) {
 			if k := (targetKey{v.ID, plan.Index, p}); r.targets[k] != nil {
 				out.targets[k] = r.targets[k]
 			}
 		}
 	}
 	for _, plan := range v.Sources {
-		for _, p := range below(primaries, plan.Span) {
+		for _, p := range plan.Slots.Among(primaries) {
 			if k := (sourceKey{v.ID, plan.Index, p}); r.sources[k] != nil {
 				out.sources[k] = r.sources[k]
 			}

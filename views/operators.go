@@ -52,8 +52,8 @@ type operators struct {
 // compile creates the operators over a target's state. They call watch as their memory grows.
 func (o *operators) compile(data *store.Partition, watch func(more int64) error) (err error) {
 	// Operators produce constant rows, and the row of an aggregate without input, in partition 0. They therefore count from the keyless partition.
-	width := ids.PartitionID(o.view.Partitions)
-	number := (o.p + width - o.view.Keyless) % width
+	width := ids.Slot(o.view.Partitions)
+	number := ids.PartitionID((o.view.Slots.Of(o.p) + width - o.view.Keyless) % width)
 	env := operator.Env{
 		Mode: dataflow.Live, State: data.State(), Partition: number, AppendOnly: o.plan.AppendOnly, Room: o.budget.Buffers(), Watch: watch,
 		Withhold: true, Meter: o.account.Meter, PartBytes: o.view.usage.PartBytes(), SetAside: o.view.Def.Incomplete != "", Keys: &o.keys,

@@ -178,7 +178,7 @@ func (r *repairRound) run(ctx context.Context) error {
 // units returns the partitions of views that this node replicates and that match, in order.
 func (r *repairRound) units(match func(ids.StreamID, ids.PartitionID) bool) (out []viewPartition) {
 	for _, id := range slices.Sorted(maps.Keys(r.inv.views)) {
-		for p := range ids.PartitionID(r.inv.views[id].Partitions) {
+		for _, p := range slices.Sorted(slices.Values(r.inv.views[id].Slots)) {
 			if r.replicates(p) && match(id, p) {
 				out = append(out, viewPartition{id, p})
 			}

@@ -25,7 +25,7 @@ func (inv *inventory) standings() map[ids.StreamID]*internalv1.ViewStats {
 	for _, v := range inv.views {
 		if v.halted() && len(inv.primaries) > 0 {
 			st := of(v.View)
-			st.Tick, st.Partitions = 0, uint32(len(below(inv.primaries, v.Partitions)))
+			st.Tick, st.Partitions = 0, uint32(len(v.Slots.Among(inv.primaries)))
 			v.describeHalt(st)
 		}
 	}

@@ -24,7 +24,7 @@ func StoredPositions(state storage.Reader, st *internalv1.ClusterState, visit Po
 		}
 		compiled[v.ID] = v
 		for _, t := range v.Targets {
-			for p := range ids.PartitionID(v.Partitions) {
+			for _, p := range v.Slots {
 				if err := visitPositions(state, t, p, visit); err != nil && fault.KindOf(err) != fault.Corrupted {
 					return err
 				}

@@ -23,7 +23,7 @@ import (
 func (t *target) beginTransfer(from *inheritedState) {
 	from.users.Add(1)
 	x := inherit.NewTransfer(t.view.Inherits[t.plan.Index], t.plan.Ops, from.old.Plan, from)
-	x.Selection, x.At = t.view.Selection, inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
+	x.Selection, x.At = t.view.Selection, inherit.Position{Partition: int(t.view.Slots.Of(t.p)), Width: t.view.Partitions, OldWidth: from.old.Partitions}
 	t.inherited, t.ops.transfer = from, x
 	t.positions.cut = from.cutFor(t.plan, t.p, t.skips)
 	t.loaded = t.positions.cut

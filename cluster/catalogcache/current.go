@@ -87,11 +87,7 @@ func (a *Applied) HasPeers() bool {
 // Owner returns the node that runs the background task with the given key, which is the primary of the partition that the key hashes to. Just after a
 // failover or a growth, two nodes may both believe that they own a task, so tasks must fence each other.
 func (c *Snapshot) Owner(key string) ids.NodeID {
-	partitions := c.Partitions()
-	if !catalog.Upgraded(c.State) { // all nodes must agree
-		partitions = c.OriginalPartitions()
-	}
-	primary, _ := c.Primary(ring.Partition([]byte(key), partitions))
+	primary, _ := c.Primary(ring.Partition([]byte(key), catalog.CoordinatorPartitions(c.State)))
 	return primary
 }
 

@@ -1,9 +1,9 @@
 package catalogcache
 
 import (
-	"strings"
-
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -18,14 +18,14 @@ func (c *Snapshot) NarrowObjects() []*millracev1.NarrowObject {
 	}
 	for _, d := range c.State.Streams {
 		s := d.Stream
-		if d.Internal || d.ForQueue || isDeadLetters[s.Id] || len(s.PrimaryKey) > 0 || s.Log != 0 || IsLane(d) || c.PartitionsOf(s) >= c.Partitions() {
+		if !isUsersLog(d) || isDeadLetters[s.Id] || c.PartitionsOf(s) >= c.Partitions() {
 			continue
 		}
 		o := narrowObject(syntax.ObjectStream, s.Name, c.PartitionsOf(s), c.Partitions())
 		switch {
 		case s.Source != nil:
 			o.Statement, o.Obstacle = "", "its generated events depend on its partitions; create a new stream"
-		case strings.Contains(d.Configs["cleanup.policy"], "compact"):
+		case catalog.IsCompactedTopic(d):
 			o.Statement, o.Obstacle = "", "it is compacted, and a key's old values would stay in its old partition; to accept that, run "+o.Statement
 		}
 		streams = append(streams, o)
@@ -42,6 +42,16 @@ func (c *Snapshot) NarrowObjects() []*millracev1.NarrowObject {
 		}
 	}
 	return append(append(streams, tables...), views...)
+}
+
+// isUsersLog reports whether a definition is that of a stream with records of its own, whose width a user may choose.
+func isUsersLog(d *internalv1.StreamDef) bool {
+	return !d.Internal && !d.ForQueue && len(d.Stream.PrimaryKey) == 0 && d.Stream.Log == 0 && !IsLane(d)
+}
+
+// IsWidenable reports whether a stream can gain partitions without changing what it means.
+func IsWidenable(d *internalv1.StreamDef) bool {
+	return isUsersLog(d) && d.Stream.Source == nil && !catalog.IsCompactedTopic(d)
 }
 
 func narrowObject(kind syntax.ObjectKind, name string, width, target int) *millracev1.NarrowObject {

@@ -11,6 +11,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -54,6 +55,17 @@ func (c *Snapshot) Width(o *sql.Object) int {
 // ViewWidth returns the width of a view, or of a table's rows.
 func (c *Snapshot) ViewWidth(id uint64) int {
 	return catalog.ViewWidth(c.State, c.Views[ids.StreamID(id)])
+}
+
+// ViewPartitions returns the cluster's partition for each slot of a view, or of a table's rows.
+func (c *Snapshot) ViewPartitions(id uint64) []ids.PartitionID {
+	return catalog.ViewPartitions(c.State, c.Views[ids.StreamID(id)])
+}
+
+// RowPartition returns the cluster's partition that has the rows of a view or table with a partition key.
+func (c *Snapshot) RowPartition(id uint64, key []byte) ids.PartitionID {
+	def := c.Views[ids.StreamID(id)]
+	return catalog.SlotPartition(def, ids.Slot(ring.Partition(key, catalog.ViewWidth(c.State, def))))
 }
 
 // PartitionsOf returns the width of a stream, or of a table's log.

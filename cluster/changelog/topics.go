@@ -46,9 +46,9 @@ func (t *Topics) Configure(c *catalogcache.Snapshot) {
 			source.Message = sync.OnceValues(func() (*protobuf.Message, error) { return messageOf(view) })
 		}
 		source.Warning = func() string { return t.Applied.Snapshot().IncompleteWarning(view.ID) }
-		for _, p := range c.State.Partitions[:c.ViewWidth(view.ID)] {
-			if ids.NodeID(p.Primary) == t.Self {
-				wanted[Place{Log: ids.StreamID(s.Stream.Id), View: ids.StreamID(view.ID), Partition: ids.PartitionID(p.Id)}] = source
+		for _, p := range c.ViewPartitions(view.ID) {
+			if primary, _ := c.Primary(p); primary == t.Self {
+				wanted[Place{Log: ids.StreamID(s.Stream.Id), View: ids.StreamID(view.ID), Partition: p}] = source
 			}
 		}
 	}

@@ -31,8 +31,8 @@ const (
 type Bulk struct {
 	srv        *Server
 	id         uint64
-	lockLog    ids.StreamID // holds the transaction open in every partition
-	partitions int
+	lockLog    ids.StreamID                                // holds the transaction open in every partition
+	partitions []ids.PartitionID                           // of the tables, in ascending order
 	last       map[ids.PartitionID]*internalv1.CommitBatch // not sent yet, because the last batch in a log must prepare it
 	stop       func()                                      // ends the heartbeats, and waits for that
 	decided    bool
@@ -44,13 +44,14 @@ func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, e
 	if err != nil {
 		return nil, err
 	}
+	partitions, width := lockedPartitions(s.State(), tables)
 	b := &Bulk{
-		srv: s, id: logformat.BulkID(rand.Uint64()), lockLog: log, partitions: widest(s.State(), tables),
+		srv: s, id: logformat.BulkID(rand.Uint64()), lockLog: log, partitions: partitions,
 		last: map[ids.PartitionID]*internalv1.CommitBatch{}, stop: func() {},
 	}
 	// The partitions are locked in order, so that two bulk transactions cannot deadlock.
 	for _, batch := range b.emptyBatches() {
-		batch.Batch.Width = uint32(b.partitions)
+		batch.Batch.Width = width
 		for _, table := range tables {
 			batch.Ends = append(batch.Ends, uint64(table))
 		}
@@ -73,22 +74,26 @@ func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, e
 	return b, nil
 }
 
-// widest returns the highest width of some tables.
-func widest(st *internalv1.ClusterState, tables []ids.StreamID) int {
-	n := 1
-	for _, def := range st.GetStreams() {
-		if slices.Contains(tables, ids.StreamID(def.Stream.Id)) {
-			n = max(n, catalog.StreamWidth(st, def.Stream))
+// lockedPartitions returns the cluster's partitions that store some tables, in ascending order, and their catalog.LockedWidth.
+func lockedPartitions(st *internalv1.ClusterState, tables []ids.StreamID) (parts []ids.PartitionID, width uint32) {
+	defs := make([]*internalv1.StreamDef, len(tables))
+	for k, table := range tables {
+		defs[k] = catalog.StreamByID(st, uint64(table))
+		layout := catalog.Layout(st, defs[k].GetStream())
+		for i := range layout.Partitions {
+			p, _ := layout.Place(i)
+			parts = append(parts, p)
 		}
 	}
-	return n
+	slices.Sort(parts)
+	return slices.Compact(parts), catalog.LockedWidth(defs, uint32(catalog.OriginalPartitions(st)))
 }
 
 // emptyBatches returns an empty batch for each partition.
 func (b *Bulk) emptyBatches() []*internalv1.CommitBatch {
-	out := make([]*internalv1.CommitBatch, b.partitions)
-	for p := range out {
-		out[p] = &internalv1.CommitBatch{Partition: uint32(p), Log: uint64(b.lockLog), Batch: emptyBatch(ids.PartitionID(p))}
+	out := make([]*internalv1.CommitBatch, len(b.partitions))
+	for i, p := range b.partitions {
+		out[i] = &internalv1.CommitBatch{Partition: uint32(p), Log: uint64(b.lockLog), Batch: emptyBatch(p)}
 	}
 	return out
 }
@@ -175,7 +180,7 @@ func (b *Bulk) End() {
 		return
 	}
 	req := &internalv1.CommitEndRequest{Transaction: b.id}
-	for p := range b.partitions {
+	for _, p := range b.partitions {
 		req.Partitions = append(req.Partitions, &internalv1.CommitPartition{Partition: uint32(p)})
 	}
 	b.srv.end(req, endWithin)

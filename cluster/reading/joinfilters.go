@@ -1,6 +1,9 @@
 package reading
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow/joinfilter"
 	"github.com/millrace/millrace/internal/ids"
@@ -10,19 +13,22 @@ import (
 // EstimateRows returns about how many rows a stream or a view has. It extrapolates from this node's partitions, and returns 0 if they have none.
 func (gw *Gateway) EstimateRows(object ids.StreamID) int64 {
 	c := gw.catalog()
+	def := c.Streams[object]
+	parts := partitionsOf(c, Input{Object: uint64(object), View: def == nil})
 	var rows, led int64
 	for _, part := range c.State.Partitions {
-		if ids.NodeID(part.Primary) != gw.self {
+		p := ids.PartitionID(part.Id)
+		if _, stores := slices.BinarySearch(parts, p); ids.NodeID(part.Primary) != gw.self || parts != nil && !stores {
 			continue
 		}
 		led++
-		if def := c.Streams[object]; def == nil {
-			rows += gw.views.RowsNow(object, ids.PartitionID(part.Id))
-		} else if end, err := gw.host.End(ids.PartitionID(part.Id), catalogcache.RecordsOf(def.Stream)); err == nil {
+		if def == nil {
+			rows += gw.views.RowsNow(object, p)
+		} else if end, err := gw.host.End(p, catalogcache.RecordsOf(def.Stream)); err == nil {
 			rows += int64(end.End - end.Start)
 		}
 	}
-	return rows * int64(c.Partitions()) / max(led, 1)
+	return rows * int64(cmp.Or(len(parts), c.Partitions())) / max(led, 1)
 }
 
 // scheduleJoins returns the schedule by which a plan's scans filter each other, or nil if they are to run at once.

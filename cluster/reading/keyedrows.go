@@ -3,9 +3,9 @@ package reading
 import (
 	"context"
 
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -69,8 +69,8 @@ func (gw *Gateway) ReadKeys(ctx context.Context, snap *Snapshot, q KeyLookup) (*
 	defer memory.End()
 	for from := 0; from < q.Rows.N; from += MaxKeysPerRead {
 		to := min(from+MaxKeysPerRead, q.Rows.N)
-		p := q.plan(gw.catalog().ViewWidth(q.Table.ID), from, to, schema, at) // the log may be wider than the rows
-		var wanted map[string]bool                                            // built on demand, because an INSERT usually finds no row
+		p := q.plan(gw.catalog(), from, to, schema, at)
+		var wanted map[string]bool // built on demand, because an INSERT usually finds no row
 		err := gw.Query(ctx, p, snap, func(d *record.Delta) error {
 			if wanted == nil {
 				wanted = make(map[string]bool, to-from)
@@ -103,8 +103,8 @@ func (f *KeyedRows) add(d *record.Delta, at []int, wanted map[string]bool) {
 	}
 }
 
-// plan returns a plan that looks up the keys of q.Rows[from:to], in a table whose rows are spread over a number of partitions.
-func (q KeyLookup) plan(partitions, from, to int, schema record.Schema, at []int) *plan.Plan {
+// plan returns a plan that looks up the keys of q.Rows[from:to].
+func (q KeyLookup) plan(c *catalogcache.Snapshot, from, to int, schema record.Schema, at []int) *plan.Plan {
 	scan := &plan.Scan{Kind: plan.ScanView, Object: q.Table.ID, Name: q.Table.Name}
 	for _, f := range schema {
 		scan.Columns = append(scan.Columns, f.Name)
@@ -126,7 +126,7 @@ func (q KeyLookup) plan(partitions, from, to int, schema record.Schema, at []int
 		}
 		// With a composite key, the row's partition differs from its record's.
 		placed = record.AppendPartitionKey(placed[:0], q.Rows, q.Table.Key, i)
-		scan.Keys = append(scan.Keys, plan.KeyRead{Partition: uint32(ring.Partition(placed, partitions)), Key: key})
+		scan.Keys = append(scan.Keys, plan.KeyRead{Partition: uint32(c.RowPartition(q.Table.ID, placed)), Key: key})
 	}
 	if to-from > MaxKeyTerms {
 		return ScanWhere(scan, schema, nil)

@@ -5,11 +5,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -106,7 +106,8 @@ func placedBy(o *sql.Object) (by [][]int, ok bool) {
 // placeOf returns the partition of the rows whose key begins with some values.
 func placeOf(c *catalogcache.Snapshot, o *sql.Object, by [][]int, key []record.Value) (ids.PartitionID, bool) {
 	if len(by) == 0 {
-		return ids.PartitionID(c.Views[ids.StreamID(o.ID)].GetKeylessPartition()), true
+		def := c.Views[ids.StreamID(o.ID)]
+		return catalog.SlotPartition(def, ids.Slot(def.GetKeylessPartition())), true
 	}
 	values := make([]record.Value, 0, 2)
 	for _, same := range by {
@@ -116,7 +117,7 @@ func placeOf(c *catalogcache.Snapshot, o *sql.Object, by [][]int, key []record.V
 		}
 		values = append(values, key[k])
 	}
-	return ids.PartitionID(ring.Partition(record.AppendPartitionValues(make([]byte, 0, 32), values), c.ViewWidth(o.ID))), true
+	return c.RowPartition(o.ID, record.AppendPartitionValues(make([]byte, 0, 32), values)), true
 }
 
 // scanOrder returns each node with its partitions. With InOrder, it returns one partition at a time, in ascending order.

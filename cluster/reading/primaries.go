@@ -67,9 +67,7 @@ func partitionsOf(c *catalogcache.Snapshot, in Input) (parts []ids.PartitionID) 
 	case in.inOne:
 		return []ids.PartitionID{in.row}
 	case in.View && view != nil && c.ViewWidth(in.Object) < c.Partitions():
-		for p := range ids.PartitionID(c.ViewWidth(in.Object)) {
-			parts = append(parts, p)
-		}
+		parts = c.ViewPartitions(in.Object)
 	// The cluster writes some internal streams in every partition, whatever their width.
 	case !in.View && stream != nil && !stream.Internal && c.PartitionsOf(stream.Stream) < c.Partitions():
 		layout := catalog.Layout(c.State, c.LogOf(stream.Stream))
@@ -77,8 +75,8 @@ func partitionsOf(c *catalogcache.Snapshot, in Input) (parts []ids.PartitionID) 
 			p, _ := layout.Place(i)
 			parts = append(parts, p)
 		}
-		slices.Sort(parts)
 	}
+	slices.Sort(parts)
 	return slices.Compact(parts)
 }
 

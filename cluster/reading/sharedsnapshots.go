@@ -91,13 +91,8 @@ func (gw *Gateway) localTick(ctx context.Context, table *sql.Object) ids.Tick {
 	if c.Views[ids.StreamID(table.ID)] == nil {
 		return 0
 	}
-	var parts []ids.PartitionID
-	for _, p := range c.State.Partitions {
-		if ids.NodeID(p.Primary) == gw.self {
-			parts = append(parts, ids.PartitionID(p.Id))
-		}
-	}
-	if len(parts) == 0 || int(parts[0]) >= c.ViewWidth(table.ID) {
+	parts := slices.DeleteFunc(c.ViewPartitions(table.ID), func(p ids.PartitionID) bool { return ids.NodeID(c.State.Partitions[p].Primary) != gw.self })
+	if len(parts) == 0 {
 		return gw.settledTick()
 	}
 	// A partition that has just moved here may have to rebuild its rows. Only Readable waits for that.
@@ -108,7 +103,7 @@ func (gw *Gateway) localTick(ctx context.Context, table *sql.Object) ids.Tick {
 		return 0
 	}
 	tick := slices.Min(done)
-	if len(parts) < len(c.State.Partitions) {
+	if len(parts) < c.ViewWidth(table.ID) {
 		tick = gw.reached.before(tick, time.Now())
 	}
 	if gw.applied.TickAge(tick) <= maxSharedAge {

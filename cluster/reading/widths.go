@@ -2,13 +2,10 @@ package reading
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -17,18 +14,7 @@ import (
 
 // WithinView returns those of the nodes' partitions that a view occupies. The result may be nodes itself.
 func WithinView(c *catalogcache.Snapshot, nodes map[ids.NodeID][]ids.PartitionID, view uint64) map[ids.NodeID][]ids.PartitionID {
-	def := c.Views[ids.StreamID(view)]
-	width := catalog.ViewWidth(c.State, def)
-	if def == nil || width >= c.Partitions() {
-		return nodes
-	}
-	out := maps.Clone(nodes)
-	for node, parts := range nodes {
-		if out[node] = slices.DeleteFunc(slices.Clone(parts), func(p ids.PartitionID) bool { return int(p) >= width }); len(out[node]) == 0 {
-			delete(out, node)
-		}
-	}
-	return out
+	return restrict(nodes, partitionsOf(c, Input{Object: view, View: true}))
 }
 
 // grownCount returns the cluster's partition count, or 0 if it has never grown. A gateway that has not applied a growth would miss the records in

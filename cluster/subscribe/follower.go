@@ -216,12 +216,11 @@ func (fo *Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids
 	}
 	nodes := map[ids.NodeID][]ids.PartitionID{}
 	for _, p := range c.State.Partitions {
-		if p.Primary == "" {
-			return fault.New(fault.Unavailable, "partition %d currently has no primary", p.Id)
-		}
 		nodes[ids.NodeID(p.Primary)] = append(nodes[ids.NodeID(p.Primary)], ids.PartitionID(p.Id))
 	}
-	nodes = reading.WithinView(c, nodes, view.ID)
+	if nodes = reading.WithinView(c, nodes, view.ID); len(nodes[""]) > 0 {
+		return fault.New(fault.Unavailable, "partition %d currently has no primary", nodes[""][0])
+	}
 	take := func(c change) error {
 		if out.name != "" && c.rows == nil {
 			if err := CheckNameNotTaken(fo.catalog(), out.name, view.ID); err != nil {

@@ -4,6 +4,9 @@ package ids
 // PartitionID is a partition's number, 0 <= id < the cluster's partition count.
 type PartitionID uint32
 
+// Slot is the number that a table or view gives one of its own partitions, from 0 to its width minus 1.
+type Slot uint32
+
 // StreamID is the catalog id of a stream, table or view; ids are never reused.
 type StreamID uint64
 

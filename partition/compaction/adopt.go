@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/ring"
 )
 
 // After a table has been widened, each new partition adopts its rows: it copies the last record of each of its keys from the old partition, unless it
@@ -96,12 +97,18 @@ func (a adoption) target(r *replica.Replica) (*compacted, error) {
 	switch w := def.GetWidening(); {
 	case r.Role() != replica.RolePrimary || !catalog.CopiesRows(def) || w.Attempt != a.attempt:
 		return nil, nil
-	case uint32(r.ID()) < w.From || uint32(r.ID()) >= w.To || r.Sequencer().Adopted(a.table, a.attempt):
+	case !isNewPartition(def, r.ID()) || r.Sequencer().Adopted(a.table, a.attempt):
 		return nil, nil
 	case !hasClosed: // it may not know yet how much of its log is committed
 		return nil, fault.New(fault.Unavailable, "partition %d is waiting for its first tick", r.ID())
 	}
 	return describeTable(r, def), nil
+}
+
+// isNewPartition reports whether the current widening of a table has given it a partition of the cluster.
+func isNewPartition(def *internalv1.StreamDef, p ids.PartitionID) bool {
+	slot, ok := ring.TopicOf(def.Stream.Topic).Partition(p, 0)
+	return ok && slot >= int(def.Widening.From)
 }
 
 // adoptionPass copies the rows whose keys have a hash in a range. It narrows the range until the keys fit in memory.
@@ -136,11 +143,13 @@ func (p *adoptionPass) run(ctx context.Context) error {
 }
 
 func (p *adoptionPass) readParent(ctx context.Context, contents bool, fn func(*internalv1.MovedRecord) error) error {
-	w := p.l.widening
+	w, layout := p.l.widening, ring.TopicOf(p.l.def.Topic)
+	slot, _ := layout.Partition(p.hd.ID(), 0)
+	parent, _ := layout.Place(slot % int(w.From))
 	req := &internalv1.MovedRecordsRequest{
-		Log: uint64(p.l.Stream), Attempt: w.Attempt, Partition: uint32(p.hd.ID()), FirstHash: p.first, LastHash: p.last, Contents: contents,
+		Log: uint64(p.l.Stream), Attempt: w.Attempt, Partition: uint32(slot), FirstHash: p.first, LastHash: p.last, Contents: contents,
 	}
-	return p.compactor.cluster.AskMovedRecords(ctx, ids.PartitionID(req.Partition%w.From), req, func(resp *internalv1.MovedRecordsResponse) error {
+	return p.compactor.cluster.AskMovedRecords(ctx, parent, req, func(resp *internalv1.MovedRecordsResponse) error {
 		for _, m := range resp.Records {
 			if err := fn(m); err != nil {
 				return err

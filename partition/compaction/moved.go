@@ -98,7 +98,7 @@ func (c *Compactor) parentLog(req *internalv1.MovedRecordsRequest) (replica.Hand
 	if !catalog.CopiesRows(def) || def.Widening.Attempt != req.Attempt {
 		return nil, nil, fault.New(fault.Unavailable, "this node does not know that table %d is being widened", req.Log)
 	}
-	p := ids.PartitionID(req.Partition % def.Widening.From)
+	p, _ := ring.TopicOf(def.Stream.Topic).Place(int(req.Partition % def.Widening.From))
 	if hd := c.driver.Replica(p); hd != nil {
 		var l *compacted
 		hd.View(func(r *replica.Replica) {

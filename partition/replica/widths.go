@@ -64,17 +64,19 @@ func (g *widthGuard) checkWidth(q *Request, def *internalv1.StreamDef) error {
 	return nil
 }
 
-// checkLockedWidths checks the first batch of a bulk transaction, whose width is the number of partitions that the transaction locks.
+// checkLockedWidths checks the first batch of a bulk transaction, whose width is the catalog.LockedWidth of its tables.
 func (g *widthGuard) checkLockedWidths(q *Request) error {
-	for _, table := range q.Locks {
-		switch def := g.log.cat.Streams[table]; {
-		case q.Width != 0 && q.Width < g.log.cat.WidthOf(def):
-			return staleWidth(def, g.log.cat.WidthOf(def))
-		case catalog.IsFenced(def) && !g.txns.continuesIn(q, table):
-			return fenced(def)
+	defs := make([]*internalv1.StreamDef, len(q.Locks))
+	for i, table := range q.Locks {
+		if defs[i] = g.log.cat.Streams[table]; catalog.IsFenced(defs[i]) && !g.txns.continuesIn(q, table) {
+			return fenced(defs[i])
 		}
 	}
-	return nil
+	if q.Width == 0 || q.Width >= catalog.LockedWidth(defs, g.log.cat.originalWidth) {
+		return nil
+	}
+	def := defs[max(0, slices.IndexFunc(defs, wasWidened))]
+	return staleWidth(def, g.log.cat.WidthOf(def))
 }
 
 func staleWidth(def *internalv1.StreamDef, width uint32) error {

@@ -856,7 +856,7 @@ var File_millrace_internal_v1_commits_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_commits_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/commits.proto\x12\x14millrace.internal.v1\x1a\x17google/rpc/status.proto\x1a\x18millrace/v1/ingest.proto\"E\n" +
+	"\"millrace/internal/v1/commits.proto\x12\x14millrace.internal.v1\x1a\x17google/rpc/status.proto\x1a\"millrace/internal/v1/journal.proto\x1a\x18millrace/v1/ingest.proto\"E\n" +
 	"\vCommitCalls\x126\n" +
 	"\x05calls\x18\x01 \x03(\v2 .millrace.internal.v1.CommitCallR\x05calls\"\x96\x01\n" +
 	"\n" +
@@ -921,12 +921,13 @@ const file_millrace_internal_v1_commits_proto_rawDesc = "" +
 	"\x11CommitEndResponse\x12E\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2%.millrace.internal.v1.CommitPartitionR\n" +
-	"partitions2\xef\x02\n" +
+	"partitions2\xc1\x03\n" +
 	"\aCommits\x12\\\n" +
 	"\x05Write\x12(.millrace.internal.v1.CommitWriteRequest\x1a).millrace.internal.v1.CommitWriteResponse\x12Y\n" +
 	"\x06Decide\x12).millrace.internal.v1.CommitDecideRequest\x1a$.millrace.internal.v1.CommitDecision\x12V\n" +
 	"\x03End\x12&.millrace.internal.v1.CommitEndRequest\x1a'.millrace.internal.v1.CommitEndResponse\x12S\n" +
-	"\x05Relay\x12!.millrace.internal.v1.CommitCalls\x1a#.millrace.internal.v1.CommitResults(\x010\x01B/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\x05Relay\x12!.millrace.internal.v1.CommitCalls\x1a#.millrace.internal.v1.CommitResults(\x010\x01\x12P\n" +
+	"\x05Adopt\x12\".millrace.internal.v1.AdoptRequest\x1a#.millrace.internal.v1.AdoptResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_commits_proto_rawDescOnce sync.Once
@@ -958,6 +959,8 @@ var file_millrace_internal_v1_commits_proto_goTypes = []any{
 	(*CommitEndResponse)(nil),   // 13: millrace.internal.v1.CommitEndResponse
 	(*v1.Batch)(nil),            // 14: millrace.v1.Batch
 	(*status.Status)(nil),       // 15: google.rpc.Status
+	(*AdoptRequest)(nil),        // 16: millrace.internal.v1.AdoptRequest
+	(*AdoptResponse)(nil),       // 17: millrace.internal.v1.AdoptResponse
 }
 var file_millrace_internal_v1_commits_proto_depIdxs = []int32{
 	1,  // 0: millrace.internal.v1.CommitCalls.calls:type_name -> millrace.internal.v1.CommitCall
@@ -979,12 +982,14 @@ var file_millrace_internal_v1_commits_proto_depIdxs = []int32{
 	10, // 16: millrace.internal.v1.Commits.Decide:input_type -> millrace.internal.v1.CommitDecideRequest
 	12, // 17: millrace.internal.v1.Commits.End:input_type -> millrace.internal.v1.CommitEndRequest
 	0,  // 18: millrace.internal.v1.Commits.Relay:input_type -> millrace.internal.v1.CommitCalls
-	7,  // 19: millrace.internal.v1.Commits.Write:output_type -> millrace.internal.v1.CommitWriteResponse
-	11, // 20: millrace.internal.v1.Commits.Decide:output_type -> millrace.internal.v1.CommitDecision
-	13, // 21: millrace.internal.v1.Commits.End:output_type -> millrace.internal.v1.CommitEndResponse
-	2,  // 22: millrace.internal.v1.Commits.Relay:output_type -> millrace.internal.v1.CommitResults
-	19, // [19:23] is the sub-list for method output_type
-	15, // [15:19] is the sub-list for method input_type
+	16, // 19: millrace.internal.v1.Commits.Adopt:input_type -> millrace.internal.v1.AdoptRequest
+	7,  // 20: millrace.internal.v1.Commits.Write:output_type -> millrace.internal.v1.CommitWriteResponse
+	11, // 21: millrace.internal.v1.Commits.Decide:output_type -> millrace.internal.v1.CommitDecision
+	13, // 22: millrace.internal.v1.Commits.End:output_type -> millrace.internal.v1.CommitEndResponse
+	2,  // 23: millrace.internal.v1.Commits.Relay:output_type -> millrace.internal.v1.CommitResults
+	17, // 24: millrace.internal.v1.Commits.Adopt:output_type -> millrace.internal.v1.AdoptResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
 	15, // [15:15] is the sub-list for extension type_name
 	15, // [15:15] is the sub-list for extension extendee
 	0,  // [0:15] is the sub-list for field type_name
@@ -995,6 +1000,7 @@ func file_millrace_internal_v1_commits_proto_init() {
 	if File_millrace_internal_v1_commits_proto != nil {
 		return
 	}
+	file_millrace_internal_v1_journal_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

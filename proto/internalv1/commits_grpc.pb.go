@@ -23,6 +23,7 @@ const (
 	Commits_Decide_FullMethodName = "/millrace.internal.v1.Commits/Decide"
 	Commits_End_FullMethodName    = "/millrace.internal.v1.Commits/End"
 	Commits_Relay_FullMethodName  = "/millrace.internal.v1.Commits/Relay"
+	Commits_Adopt_FullMethodName  = "/millrace.internal.v1.Commits/Adopt"
 )
 
 // CommitsClient is the client API for Commits service.
@@ -39,6 +40,8 @@ type CommitsClient interface {
 	End(ctx context.Context, in *CommitEndRequest, opts ...grpc.CallOption) (*CommitEndResponse, error)
 	// Relay carries the Write and End calls of many small transactions, several to a message. Results arrive in any order.
 	Relay(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CommitCalls, CommitResults], error)
+	// Adopt passes decisions to their coordinator in a partition that the cluster has gained.
+	Adopt(ctx context.Context, in *AdoptRequest, opts ...grpc.CallOption) (*AdoptResponse, error)
 }
 
 type commitsClient struct {
@@ -92,6 +95,16 @@ func (c *commitsClient) Relay(ctx context.Context, opts ...grpc.CallOption) (grp
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Commits_RelayClient = grpc.BidiStreamingClient[CommitCalls, CommitResults]
 
+func (c *commitsClient) Adopt(ctx context.Context, in *AdoptRequest, opts ...grpc.CallOption) (*AdoptResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdoptResponse)
+	err := c.cc.Invoke(ctx, Commits_Adopt_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // CommitsServer is the server API for Commits service.
 // All implementations must embed UnimplementedCommitsServer
 // for forward compatibility.
@@ -106,6 +119,8 @@ type CommitsServer interface {
 	End(context.Context, *CommitEndRequest) (*CommitEndResponse, error)
 	// Relay carries the Write and End calls of many small transactions, several to a message. Results arrive in any order.
 	Relay(grpc.BidiStreamingServer[CommitCalls, CommitResults]) error
+	// Adopt passes decisions to their coordinator in a partition that the cluster has gained.
+	Adopt(context.Context, *AdoptRequest) (*AdoptResponse, error)
 	mustEmbedUnimplementedCommitsServer()
 }
 
@@ -127,6 +142,9 @@ func (UnimplementedCommitsServer) End(context.Context, *CommitEndRequest) (*Comm
 }
 func (UnimplementedCommitsServer) Relay(grpc.BidiStreamingServer[CommitCalls, CommitResults]) error {
 	return status.Error(codes.Unimplemented, "method Relay not implemented")
+}
+func (UnimplementedCommitsServer) Adopt(context.Context, *AdoptRequest) (*AdoptResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Adopt not implemented")
 }
 func (UnimplementedCommitsServer) mustEmbedUnimplementedCommitsServer() {}
 func (UnimplementedCommitsServer) testEmbeddedByValue()                 {}
@@ -210,6 +228,24 @@ func _Commits_Relay_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Commits_RelayServer = grpc.BidiStreamingServer[CommitCalls, CommitResults]
 
+func _Commits_Adopt_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdoptRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CommitsServer).Adopt(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Commits_Adopt_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CommitsServer).Adopt(ctx, req.(*AdoptRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Commits_ServiceDesc is the grpc.ServiceDesc for Commits service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -228,6 +264,10 @@ var Commits_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "End",
 			Handler:    _Commits_End_Handler,
+		},
+		{
+			MethodName: "Adopt",
+			Handler:    _Commits_Adopt_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -2314,6 +2314,7 @@ type WidenTable struct {
 	Partitions    uint32                 `protobuf:"varint,3,opt,name=partitions,proto3" json:"partitions,omitempty"`             // the new width, for STEP_FENCE
 	Attempt       uint64                 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`                   // for the later steps: see TableWidening
 	LastTick      uint64                 `protobuf:"varint,5,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"` // for STEP_SWITCH and STEP_FINISH: the highest tick in the log, as its primaries have reported it
+	Automatic     bool                   `protobuf:"varint,6,opt,name=automatic,proto3" json:"automatic,omitempty"`               // for STEP_SWITCH: no user has asked for the new width
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2381,6 +2382,13 @@ func (x *WidenTable) GetLastTick() uint64 {
 		return x.LastTick
 	}
 	return 0
+}
+
+func (x *WidenTable) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
 }
 
 // GrowCluster adds empty partitions. Existing objects keep their widths.
@@ -3278,6 +3286,7 @@ type WidenView struct {
 	Partitions    uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Watermarks    map[uint64]int64       `protobuf:"bytes,3,rep,name=watermarks,proto3" json:"watermarks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // see ViewWidening
 	Inheritance   *ViewInheritance       `protobuf:"bytes,4,opt,name=inheritance,proto3" json:"inheritance,omitempty"`                                                                           // absent: the copy is computed from its inputs
+	Automatic     bool                   `protobuf:"varint,5,opt,name=automatic,proto3" json:"automatic,omitempty"`                                                                              // no user has asked for the new width
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3338,6 +3347,13 @@ func (x *WidenView) GetInheritance() *ViewInheritance {
 		return x.Inheritance
 	}
 	return nil
+}
+
+func (x *WidenView) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
 }
 
 // CancelWidening drops a pending replacement that WidenView has added. Nothing happens if none has the ID.
@@ -9777,7 +9793,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x0eACTION_ADVANCE\x10\x02\x12\x0f\n" +
 	"\vACTION_FAIL\x10\x03\x12\x11\n" +
 	"\rACTION_CANCEL\x10\x04\x12\x11\n" +
-	"\rACTION_RECORD\x10\x05\"\x8f\x02\n" +
+	"\rACTION_RECORD\x10\x05\"\xad\x02\n" +
 	"\n" +
 	"WidenTable\x129\n" +
 	"\x04step\x18\x01 \x01(\x0e2%.millrace.internal.v1.WidenTable.StepR\x04step\x12\x10\n" +
@@ -9786,7 +9802,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12\x18\n" +
 	"\aattempt\x18\x04 \x01(\x04R\aattempt\x12\x1b\n" +
-	"\tlast_tick\x18\x05 \x01(\x04R\blastTick\"]\n" +
+	"\tlast_tick\x18\x05 \x01(\x04R\blastTick\x12\x1c\n" +
+	"\tautomatic\x18\x06 \x01(\bR\tautomatic\"]\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -9869,7 +9886,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
 	"equal_tick\x18\x96\x01 \x01(\x04R\tequalTick\x12\x15\n" +
-	"\x05patch\x18\x97\x01 \x01(\bR\x05patch\"\x94\x02\n" +
+	"\x05patch\x18\x97\x01 \x01(\bR\x05patch\"\xb2\x02\n" +
 	"\tWidenView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -9878,7 +9895,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"watermarks\x18\x03 \x03(\v2/.millrace.internal.v1.WidenView.WatermarksEntryR\n" +
 	"watermarks\x12G\n" +
-	"\vinheritance\x18\x04 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x1a=\n" +
+	"\vinheritance\x18\x04 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x12\x1c\n" +
+	"\tautomatic\x18\x05 \x01(\bR\tautomatic\x1a=\n" +
 	"\x0fWatermarksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"8\n" +

@@ -3306,6 +3306,9 @@ type HealthResponse struct {
 	Loads            []*KeyLoad             `protobuf:"bytes,180,rep,name=loads,proto3" json:"loads,omitempty"`                                              // of the busiest logs and exchanges on this node
 	LargestView      uint64                 `protobuf:"varint,200,opt,name=largest_view,json=largestView,proto3" json:"largest_view,omitempty"`              // set if views and tables occupy more of the disk than the logs
 	EncryptionKey    string                 `protobuf:"bytes,260,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`         // the value of that setting; empty before 0.5.0
+	Cores            float32                `protobuf:"fixed32,261,opt,name=cores,proto3" json:"cores,omitempty"`                                            // that the node has used in the last seconds
+	Processors       uint32                 `protobuf:"varint,262,opt,name=processors,proto3" json:"processors,omitempty"`                                   // that it may use; 0 if its use is unknown
+	BusyViews        []*Usage               `protobuf:"bytes,263,rep,name=busy_views,json=busyViews,proto3" json:"busy_views,omitempty"`                     // the views that use the most
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3436,6 +3439,27 @@ func (x *HealthResponse) GetEncryptionKey() string {
 		return x.EncryptionKey
 	}
 	return ""
+}
+
+func (x *HealthResponse) GetCores() float32 {
+	if x != nil {
+		return x.Cores
+	}
+	return 0
+}
+
+func (x *HealthResponse) GetProcessors() uint32 {
+	if x != nil {
+		return x.Processors
+	}
+	return 0
+}
+
+func (x *HealthResponse) GetBusyViews() []*Usage {
+	if x != nil {
+		return x.BusyViews
+	}
+	return nil
 }
 
 // KeyLoad is how the recent rows of a log, or of one exchange of a view, are distributed. Its numbers are estimated from a sample.
@@ -5589,7 +5613,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aprimary\x18\x03 \x01(\bR\aprimary\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\",\n" +
 	"\rHealthRequest\x12\x1b\n" +
-	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xd2\x05\n" +
+	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xc7\x06\n" +
 	"\x0eHealthResponse\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x01 \x01(\x04R\rdiskFreeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\x02 \x01(\x04R\x10diskReserveBytes\x12\x1d\n" +
@@ -5607,7 +5631,13 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\atiering\x18\x1e \x01(\v2#.millrace.internal.v1.TieringStatusR\atiering\x124\n" +
 	"\x05loads\x18\xb4\x01 \x03(\v2\x1d.millrace.internal.v1.KeyLoadR\x05loads\x12\"\n" +
 	"\flargest_view\x18\xc8\x01 \x01(\x04R\vlargestView\x12&\n" +
-	"\x0eencryption_key\x18\x84\x02 \x01(\tR\rencryptionKey\"\xb1\x02\n" +
+	"\x0eencryption_key\x18\x84\x02 \x01(\tR\rencryptionKey\x12\x15\n" +
+	"\x05cores\x18\x85\x02 \x01(\x02R\x05cores\x12\x1f\n" +
+	"\n" +
+	"processors\x18\x86\x02 \x01(\rR\n" +
+	"processors\x12;\n" +
+	"\n" +
+	"busy_views\x18\x87\x02 \x03(\v2\x1b.millrace.internal.v1.UsageR\tbusyViews\"\xb1\x02\n" +
 	"\aKeyLoad\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x1a\n" +
 	"\bexchange\x18\x02 \x01(\rR\bexchange\x12\x18\n" +
@@ -5897,66 +5927,67 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	44, // 28: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
 	72, // 29: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
 	42, // 30: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	70, // 31: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
-	43, // 32: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
-	49, // 33: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	54, // 34: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	61, // 35: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	57, // 36: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
-	60, // 37: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
-	60, // 38: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
-	60, // 39: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
-	8,  // 40: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	10, // 41: millrace.internal.v1.Query.Horizon:input_type -> millrace.internal.v1.HorizonRequest
-	16, // 42: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	17, // 43: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
-	19, // 44: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
-	21, // 45: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	26, // 46: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	28, // 47: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	12, // 48: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	14, // 49: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	30, // 50: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	40, // 51: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	47, // 52: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 53: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 54: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	73, // 55: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
-	1,  // 56: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 57: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	50, // 58: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	52, // 59: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	55, // 60: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	62, // 61: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	58, // 62: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 63: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	11, // 64: millrace.internal.v1.Query.Horizon:output_type -> millrace.internal.v1.HorizonResponse
-	24, // 65: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	18, // 66: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
-	20, // 67: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
-	22, // 68: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	27, // 69: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	29, // 70: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	13, // 71: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	15, // 72: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	31, // 73: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	41, // 74: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	48, // 75: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 76: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 77: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	74, // 78: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
-	2,  // 79: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 80: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	51, // 81: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	53, // 82: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	56, // 83: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	63, // 84: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	59, // 85: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	63, // [63:86] is the sub-list for method output_type
-	40, // [40:63] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	60, // 31: millrace.internal.v1.HealthResponse.busy_views:type_name -> millrace.internal.v1.Usage
+	70, // 32: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	43, // 33: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
+	49, // 34: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	54, // 35: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
+	61, // 36: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	57, // 37: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	60, // 38: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	60, // 39: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	60, // 40: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 41: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	10, // 42: millrace.internal.v1.Query.Horizon:input_type -> millrace.internal.v1.HorizonRequest
+	16, // 43: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	17, // 44: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
+	19, // 45: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
+	21, // 46: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	26, // 47: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	28, // 48: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	12, // 49: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	14, // 50: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	30, // 51: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	40, // 52: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	47, // 53: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 54: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 55: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	73, // 56: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
+	1,  // 57: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 58: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	50, // 59: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	52, // 60: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	55, // 61: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	62, // 62: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	58, // 63: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 64: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	11, // 65: millrace.internal.v1.Query.Horizon:output_type -> millrace.internal.v1.HorizonResponse
+	24, // 66: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	18, // 67: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	20, // 68: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	22, // 69: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	27, // 70: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	29, // 71: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	13, // 72: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	15, // 73: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	31, // 74: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	41, // 75: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	48, // 76: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 77: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 78: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	74, // 79: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
+	2,  // 80: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 81: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	51, // 82: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	53, // 83: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	56, // 84: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	63, // 85: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	59, // 86: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	64, // [64:87] is the sub-list for method output_type
+	41, // [41:64] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }

@@ -3295,15 +3295,16 @@ func (x *LaterFunction) GetFunction() uint64 {
 
 // TableWidening is the state of the latest widening of a table's log.
 type TableWidening struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Phase         TableWidening_Phase    `protobuf:"varint,1,opt,name=phase,proto3,enum=millrace.internal.v1.TableWidening_Phase" json:"phase,omitempty"`
-	Attempt       uint64                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"` // the Raft index of the fence, which identifies the widening
-	From          uint32                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
-	To            uint32                 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
-	LastOldTick   uint64                 `protobuf:"varint,5,opt,name=last_old_tick,json=lastOldTick,proto3" json:"last_old_tick,omitempty"` // no record that was placed by an earlier width has a higher tick
-	CopiedTick    uint64                 `protobuf:"varint,6,opt,name=copied_tick,json=copiedTick,proto3" json:"copied_tick,omitempty"`      // no copy has a higher tick
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Phase            TableWidening_Phase    `protobuf:"varint,1,opt,name=phase,proto3,enum=millrace.internal.v1.TableWidening_Phase" json:"phase,omitempty"`
+	Attempt          uint64                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"` // the Raft index of the fence, which identifies the widening
+	From             uint32                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	To               uint32                 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	LastOldTick      uint64                 `protobuf:"varint,5,opt,name=last_old_tick,json=lastOldTick,proto3" json:"last_old_tick,omitempty"`              // no record that was placed by an earlier width has a higher tick
+	CopiedTick       uint64                 `protobuf:"varint,6,opt,name=copied_tick,json=copiedTick,proto3" json:"copied_tick,omitempty"`                   // no copy has a higher tick
+	ChosenPartitions uint32                 `protobuf:"varint,7,opt,name=chosen_partitions,json=chosenPartitions,proto3" json:"chosen_partitions,omitempty"` // as in ViewDef
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TableWidening) Reset() {
@@ -3374,6 +3375,13 @@ func (x *TableWidening) GetLastOldTick() uint64 {
 func (x *TableWidening) GetCopiedTick() uint64 {
 	if x != nil {
 		return x.CopiedTick
+	}
+	return 0
+}
+
+func (x *TableWidening) GetChosenPartitions() uint32 {
+	if x != nil {
+		return x.ChosenPartitions
 	}
 	return 0
 }
@@ -3765,8 +3773,10 @@ type ViewDef struct {
 	FirstTick        uint64        `protobuf:"varint,22,opt,name=first_tick,json=firstTick,proto3" json:"first_tick,omitempty"`                       // the tick from which a replacement has had its name; 0 until RecordSwap
 	LastTick         uint64        `protobuf:"varint,23,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"`                          // a tick at which a replaced view still had its name; exact after RecordSwap, unless the leader has changed
 	StartTick        uint64        `protobuf:"varint,24,opt,name=start_tick,json=startTick,proto3" json:"start_tick,omitempty"`                       // for a rebuilt view with start_now, the created_tick of the original view
-	Partitions       uint32        `protobuf:"varint,140,opt,name=partitions,proto3" json:"partitions,omitempty"`                                     // the view's width: it occupies the cluster's partitions below this number. 0: the cluster's original count
-	KeylessPartition uint32        `protobuf:"varint,150,opt,name=keyless_partition,json=keylessPartition,proto3" json:"keyless_partition,omitempty"` // the partition that runs the stages without a key
+	Partitions       uint32        `protobuf:"varint,140,opt,name=partitions,proto3" json:"partitions,omitempty"`                                     // the view's width. 0: the cluster's original count
+	Slots            []uint32      `protobuf:"varint,141,rep,packed,name=slots,proto3" json:"slots,omitempty"`                                        // the cluster's partition for each of the view's. Empty: the two have the same numbers
+	ChosenPartitions uint32        `protobuf:"varint,142,opt,name=chosen_partitions,json=chosenPartitions,proto3" json:"chosen_partitions,omitempty"` // if the cluster has widened the view by itself, the width before that
+	KeylessPartition uint32        `protobuf:"varint,150,opt,name=keyless_partition,json=keylessPartition,proto3" json:"keyless_partition,omitempty"` // the slot that runs the stages without a key
 	Inputs           []*ViewInput  `protobuf:"bytes,151,rep,name=inputs,proto3" json:"inputs,omitempty"`                                              // the inputs that have been widened since the view was planned
 	Widening         *ViewWidening `protobuf:"bytes,152,opt,name=widening,proto3" json:"widening,omitempty"`                                          // set if the view was created by WidenView
 	NotWidened       string        `protobuf:"bytes,153,opt,name=not_widened,json=notWidened,proto3" json:"not_widened,omitempty"`                    // why the last attempt to widen the view was abandoned
@@ -3992,6 +4002,20 @@ func (x *ViewDef) GetStartTick() uint64 {
 func (x *ViewDef) GetPartitions() uint32 {
 	if x != nil {
 		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ViewDef) GetSlots() []uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return nil
+}
+
+func (x *ViewDef) GetChosenPartitions() uint32 {
+	if x != nil {
+		return x.ChosenPartitions
 	}
 	return 0
 }
@@ -5851,7 +5875,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"expression\x18\x01 \x01(\tR\n" +
 	"expression\x12\x1a\n" +
-	"\bfunction\x18\x02 \x01(\x04R\bfunction\"\x98\x02\n" +
+	"\bfunction\x18\x02 \x01(\x04R\bfunction\"\xc5\x02\n" +
 	"\rTableWidening\x12?\n" +
 	"\x05phase\x18\x01 \x01(\x0e2).millrace.internal.v1.TableWidening.PhaseR\x05phase\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x04R\aattempt\x12\x12\n" +
@@ -5859,7 +5883,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\rR\x02to\x12\"\n" +
 	"\rlast_old_tick\x18\x05 \x01(\x04R\vlastOldTick\x12\x1f\n" +
 	"\vcopied_tick\x18\x06 \x01(\x04R\n" +
-	"copiedTick\"C\n" +
+	"copiedTick\x12+\n" +
+	"\x11chosen_partitions\x18\a \x01(\rR\x10chosenPartitions\"C\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPHASE_FENCED\x10\x01\x12\x11\n" +
@@ -5897,7 +5922,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\xe3\x0e\n" +
+	" \x01(\bR\tunchecked\"\xa8\x0f\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -5933,7 +5958,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"start_tick\x18\x18 \x01(\x04R\tstartTick\x12\x1f\n" +
 	"\n" +
 	"partitions\x18\x8c\x01 \x01(\rR\n" +
-	"partitions\x12,\n" +
+	"partitions\x12\x15\n" +
+	"\x05slots\x18\x8d\x01 \x03(\rR\x05slots\x12,\n" +
+	"\x11chosen_partitions\x18\x8e\x01 \x01(\rR\x10chosenPartitions\x12,\n" +
 	"\x11keyless_partition\x18\x96\x01 \x01(\rR\x10keylessPartition\x128\n" +
 	"\x06inputs\x18\x97\x01 \x03(\v2\x1f.millrace.internal.v1.ViewInputR\x06inputs\x12?\n" +
 	"\bwidening\x18\x98\x01 \x01(\v2\".millrace.internal.v1.ViewWideningR\bwidening\x12 \n" +

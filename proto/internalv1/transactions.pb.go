@@ -798,7 +798,7 @@ var File_millrace_internal_v1_transactions_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_transactions_proto_rawDesc = "" +
 	"\n" +
-	"'millrace/internal/v1/transactions.proto\x12\x14millrace.internal.v1\";\n" +
+	"'millrace/internal/v1/transactions.proto\x12\x14millrace.internal.v1\x1a\"millrace/internal/v1/journal.proto\";\n" +
 	"\x13TransactionProducer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x05R\x05epoch\"L\n" +
@@ -872,12 +872,13 @@ const file_millrace_internal_v1_transactions_proto_rawDesc = "" +
 	"\x1dTRANSACTION_STATUS_COMMITTING\x10\x03\x12\x1f\n" +
 	"\x1bTRANSACTION_STATUS_ABORTING\x10\x04\x12 \n" +
 	"\x1cTRANSACTION_STATUS_COMMITTED\x10\x05\x12\x1e\n" +
-	"\x1aTRANSACTION_STATUS_ABORTED\x10\x062\xcc\x02\n" +
+	"\x1aTRANSACTION_STATUS_ABORTED\x10\x062\x9e\x03\n" +
 	"\fTransactions\x12n\n" +
 	"\x0fJoinTransaction\x12,.millrace.internal.v1.JoinTransactionRequest\x1a-.millrace.internal.v1.JoinTransactionResponse\x12k\n" +
 	"\x0eEndTransaction\x12+.millrace.internal.v1.EndTransactionRequest\x1a,.millrace.internal.v1.EndTransactionResponse\x12_\n" +
 	"\n" +
-	"ResolveEnd\x12'.millrace.internal.v1.ResolveEndRequest\x1a(.millrace.internal.v1.ResolveEndResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"ResolveEnd\x12'.millrace.internal.v1.ResolveEndRequest\x1a(.millrace.internal.v1.ResolveEndResponse\x12P\n" +
+	"\x05Adopt\x12\".millrace.internal.v1.AdoptRequest\x1a#.millrace.internal.v1.AdoptResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_transactions_proto_rawDescOnce sync.Once
@@ -905,6 +906,8 @@ var file_millrace_internal_v1_transactions_proto_goTypes = []any{
 	(*ResolveEndRequest)(nil),       // 8: millrace.internal.v1.ResolveEndRequest
 	(*ResolveEndResponse)(nil),      // 9: millrace.internal.v1.ResolveEndResponse
 	(*EndTransactionResponse)(nil),  // 10: millrace.internal.v1.EndTransactionResponse
+	(*AdoptRequest)(nil),            // 11: millrace.internal.v1.AdoptRequest
+	(*AdoptResponse)(nil),           // 12: millrace.internal.v1.AdoptResponse
 }
 var file_millrace_internal_v1_transactions_proto_depIdxs = []int32{
 	1,  // 0: millrace.internal.v1.Transaction.producer:type_name -> millrace.internal.v1.TransactionProducer
@@ -923,11 +926,13 @@ var file_millrace_internal_v1_transactions_proto_depIdxs = []int32{
 	5,  // 13: millrace.internal.v1.Transactions.JoinTransaction:input_type -> millrace.internal.v1.JoinTransactionRequest
 	7,  // 14: millrace.internal.v1.Transactions.EndTransaction:input_type -> millrace.internal.v1.EndTransactionRequest
 	8,  // 15: millrace.internal.v1.Transactions.ResolveEnd:input_type -> millrace.internal.v1.ResolveEndRequest
-	6,  // 16: millrace.internal.v1.Transactions.JoinTransaction:output_type -> millrace.internal.v1.JoinTransactionResponse
-	10, // 17: millrace.internal.v1.Transactions.EndTransaction:output_type -> millrace.internal.v1.EndTransactionResponse
-	9,  // 18: millrace.internal.v1.Transactions.ResolveEnd:output_type -> millrace.internal.v1.ResolveEndResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
+	11, // 16: millrace.internal.v1.Transactions.Adopt:input_type -> millrace.internal.v1.AdoptRequest
+	6,  // 17: millrace.internal.v1.Transactions.JoinTransaction:output_type -> millrace.internal.v1.JoinTransactionResponse
+	10, // 18: millrace.internal.v1.Transactions.EndTransaction:output_type -> millrace.internal.v1.EndTransactionResponse
+	9,  // 19: millrace.internal.v1.Transactions.ResolveEnd:output_type -> millrace.internal.v1.ResolveEndResponse
+	12, // 20: millrace.internal.v1.Transactions.Adopt:output_type -> millrace.internal.v1.AdoptResponse
+	17, // [17:21] is the sub-list for method output_type
+	13, // [13:17] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -938,6 +943,7 @@ func file_millrace_internal_v1_transactions_proto_init() {
 	if File_millrace_internal_v1_transactions_proto != nil {
 		return
 	}
+	file_millrace_internal_v1_journal_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

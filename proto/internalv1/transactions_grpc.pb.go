@@ -22,6 +22,7 @@ const (
 	Transactions_JoinTransaction_FullMethodName = "/millrace.internal.v1.Transactions/JoinTransaction"
 	Transactions_EndTransaction_FullMethodName  = "/millrace.internal.v1.Transactions/EndTransaction"
 	Transactions_ResolveEnd_FullMethodName      = "/millrace.internal.v1.Transactions/ResolveEnd"
+	Transactions_Adopt_FullMethodName           = "/millrace.internal.v1.Transactions/Adopt"
 )
 
 // TransactionsClient is the client API for Transactions service.
@@ -36,6 +37,8 @@ type TransactionsClient interface {
 	EndTransaction(ctx context.Context, in *EndTransactionRequest, opts ...grpc.CallOption) (*EndTransactionResponse, error)
 	// ResolveEnd asks a coordinator for what a partition has been prepared for and hasn't heard of since.
 	ResolveEnd(ctx context.Context, in *ResolveEndRequest, opts ...grpc.CallOption) (*ResolveEndResponse, error)
+	// Adopt passes groups or transactional IDs to their coordinator in a partition that the cluster has gained.
+	Adopt(ctx context.Context, in *AdoptRequest, opts ...grpc.CallOption) (*AdoptResponse, error)
 }
 
 type transactionsClient struct {
@@ -76,6 +79,16 @@ func (c *transactionsClient) ResolveEnd(ctx context.Context, in *ResolveEndReque
 	return out, nil
 }
 
+func (c *transactionsClient) Adopt(ctx context.Context, in *AdoptRequest, opts ...grpc.CallOption) (*AdoptResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdoptResponse)
+	err := c.cc.Invoke(ctx, Transactions_Adopt_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TransactionsServer is the server API for Transactions service.
 // All implementations must embed UnimplementedTransactionsServer
 // for forward compatibility.
@@ -88,6 +101,8 @@ type TransactionsServer interface {
 	EndTransaction(context.Context, *EndTransactionRequest) (*EndTransactionResponse, error)
 	// ResolveEnd asks a coordinator for what a partition has been prepared for and hasn't heard of since.
 	ResolveEnd(context.Context, *ResolveEndRequest) (*ResolveEndResponse, error)
+	// Adopt passes groups or transactional IDs to their coordinator in a partition that the cluster has gained.
+	Adopt(context.Context, *AdoptRequest) (*AdoptResponse, error)
 	mustEmbedUnimplementedTransactionsServer()
 }
 
@@ -106,6 +121,9 @@ func (UnimplementedTransactionsServer) EndTransaction(context.Context, *EndTrans
 }
 func (UnimplementedTransactionsServer) ResolveEnd(context.Context, *ResolveEndRequest) (*ResolveEndResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResolveEnd not implemented")
+}
+func (UnimplementedTransactionsServer) Adopt(context.Context, *AdoptRequest) (*AdoptResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Adopt not implemented")
 }
 func (UnimplementedTransactionsServer) mustEmbedUnimplementedTransactionsServer() {}
 func (UnimplementedTransactionsServer) testEmbeddedByValue()                      {}
@@ -182,6 +200,24 @@ func _Transactions_ResolveEnd_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Transactions_Adopt_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdoptRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TransactionsServer).Adopt(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Transactions_Adopt_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TransactionsServer).Adopt(ctx, req.(*AdoptRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Transactions_ServiceDesc is the grpc.ServiceDesc for Transactions service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +236,10 @@ var Transactions_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResolveEnd",
 			Handler:    _Transactions_ResolveEnd_Handler,
+		},
+		{
+			MethodName: "Adopt",
+			Handler:    _Transactions_Adopt_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

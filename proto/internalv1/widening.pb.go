@@ -137,7 +137,7 @@ type MovedRecordsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Log       uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
 	Attempt   uint64                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Partition uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"` // the new one
+	Partition uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"` // the new one, as the table numbers it
 	// Only keys whose logformat.KeyHash is in this range, inclusive.
 	FirstHash     uint64 `protobuf:"fixed64,4,opt,name=first_hash,json=firstHash,proto3" json:"first_hash,omitempty"`
 	LastHash      uint64 `protobuf:"fixed64,5,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -53,7 +54,8 @@ func (s *Service) findObsolete(ctx context.Context, req *internalv1.EraseRequest
 	c, res := s.Applied.Snapshot(), &internalv1.EraseResponse{}
 	for _, log := range req.Logs {
 		topic := c.Streams[ids.StreamID(log)].GetStream().GetTopic()
-		for p := range ids.PartitionID(topic.GetPartitions()) {
+		for i := range int(topic.GetPartitions()) {
+			p, _ := ring.TopicOf(topic).Place(i)
 			if primary, _ := c.Primary(p); primary != s.Self {
 				continue
 			}

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/ring"
 )
 
 const (
@@ -134,9 +133,9 @@ func (e *encoder) fetch(ctx context.Context, wanted map[string]bool, first strin
 	}
 	size := 0
 	byKeys := func(scan *plan.Scan) {
-		width := e.w.runner.Applied.Snapshot().ViewWidth(scan.Object) // the log may be wider than the rows
+		c := e.w.runner.Applied.Snapshot()
 		for i := range reads {
-			reads[i].Partition = uint32(ring.Partition(placed[i], width))
+			reads[i].Partition = uint32(c.RowPartition(scan.Object, placed[i]))
 		}
 		scan.Keys = reads
 	}

@@ -181,7 +181,7 @@ func (l *loop) check(ctx context.Context, c *catalogcache.Snapshot, def *interna
 
 // checkSomeReplicas compares the partitions that differ, or else the next ones in turn.
 func (l *loop) checkSomeReplicas(ctx context.Context, def *internalv1.ViewDef, p *viewProgress) (cost time.Duration) {
-	all := l.partitionsOf(def)
+	all := l.Applied.Snapshot().ViewPartitions(def.Id)
 	if f := l.records.get(catalog.Ancestor(def)).GetReplicas(); f.GetOpen() {
 		c, _ := l.checkReplicas(ctx, def, slices.DeleteFunc(all, func(p ids.PartitionID) bool { return !slices.Contains(f.Partitions, uint32(p)) }))
 		return c.cost // it fails only when the node stops

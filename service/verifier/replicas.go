@@ -212,15 +212,6 @@ func (s *Service) compare(ctx context.Context, def *internalv1.ViewDef, partitio
 	return out, nil
 }
 
-// partitionsOf returns the partitions that a view occupies.
-func (s *Service) partitionsOf(def *internalv1.ViewDef) []ids.PartitionID {
-	out := make([]ids.PartitionID, s.Applied.Snapshot().ViewWidth(def.Id))
-	for p := range out {
-		out[p] = ids.PartitionID(p)
-	}
-	return out
-}
-
 // checkReplicas compares some partitions, and opens or closes the view's finding.
 func (s *Service) checkReplicas(ctx context.Context, def *internalv1.ViewDef, partitions []ids.PartitionID) (*Comparison, error) {
 	known := s.records.get(catalog.Ancestor(def))
@@ -301,7 +292,7 @@ func (s *Service) Resync(ctx context.Context, def *internalv1.ViewDef) (*Compari
 		return nil, refuse("the primaries' rows differ from its query; %s", rows.Advice)
 	}
 	repaired := 0
-	for _, p := range s.partitionsOf(def) {
+	for _, p := range s.Applied.Snapshot().ViewPartitions(def.Id) {
 		cm, copying := &comparer{s: s, view: def.Id, resync: true}, map[string]bool{}
 		for {
 			cm.wait = replicaPatience
@@ -332,7 +323,7 @@ func (s *Service) Resync(ctx context.Context, def *internalv1.ViewDef) (*Compari
 		}
 		repaired += len(copying)
 	}
-	c, err := s.checkReplicas(ctx, def, s.partitionsOf(def))
+	c, err := s.checkReplicas(ctx, def, s.Applied.Snapshot().ViewPartitions(def.Id))
 	c.Copied = repaired
 	return c, err
 }

@@ -28,7 +28,7 @@ func (s *Service) Complete(ctx context.Context, req viewcheck.Request, r *viewch
 	s.exchange(ctx, false)
 	s.recordRows(ctx, def, condition, r)
 	s.save()
-	return s.checkReplicas(ctx, def, s.partitionsOf(def))
+	return s.checkReplicas(ctx, def, s.Applied.Snapshot().ViewPartitions(def.Id))
 }
 
 // obstacleOf returns why a verification has compared no rows. It is empty if it has compared some, or if there are none.

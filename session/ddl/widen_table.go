@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -34,6 +35,7 @@ func (ex *Executor) widenTable(ctx context.Context, o *sql.Object, width int, _ 
 		}
 		switchWidth, err := ex.cluster.DrainTable(ctx, o.Stream.Id, width)
 		if err == nil {
+			switchWidth.GetWidenTable().Automatic = systable.IsCluster(ctx)
 			_, err = ex.tx.Propose(ctx, switchWidth)
 		}
 		switch busy := fault.HasReason(err, widener.ReasonNotDrained); {

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -23,7 +24,7 @@ import (
 func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out result.Output) error {
 	c := ex.catalog.Snapshot()
 	// A repeated statement only waits. The copy has begun before any records were removed that are missing now.
-	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width)}
+	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width), Automatic: systable.IsCluster(ctx)}
 	if !catalog.IsWiderCopy(catalog.Pending(c.State, o.ID)) {
 		census := ex.census(ctx, c)
 		why := inexactRebuild(c, c.Views[ids.StreamID(o.ID)], census)
@@ -102,6 +103,7 @@ func (ex *Executor) awaitWidening(ctx context.Context, o *sql.Object, id uint64)
 }
 
 // viewWidth returns the value of ViewDef.Partitions for a new view. Without the option, a replacement keeps the width of the view that it replaces.
+// So it does with the width that the view had before the cluster widened it.
 func (ex *Executor) viewWidth(ctx context.Context, st *syntax.CreateView, alert *internalv1.AlertDef) (uint32, error) {
 	if alert.GetBuiltIn() { // its inputs are internal, and keep the original count
 		return 0, nil
@@ -110,8 +112,8 @@ func (ex *Executor) viewWidth(ctx context.Context, st *syntax.CreateView, alert 
 		return 0, err
 	}
 	c, width := ex.catalog.Snapshot(), st.Partitions
-	if old := c.ByName[st.Name]; width == 0 && st.Replace && old != nil && old.Plan != nil {
+	if old := c.ByName[st.Name]; st.Replace && old != nil && old.Plan != nil && (width == 0 || width == int(c.Views[ids.StreamID(old.ID)].GetChosenPartitions())) {
 		width = c.ViewWidth(old.ID)
 	}
-	return catalog.StoredWidth(c.State, cmp.Or(width, c.Partitions())), nil
+	return catalog.StoredWidth(c.State, cmp.Or(width, catalog.DefaultWidth(c.State))), nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -361,6 +362,9 @@ func (a *alteration) setDelay(ctx context.Context) error {
 func (a *alteration) setOptions(ctx context.Context) error {
 	have, want := optionsOf(a.have), optionsOf(a.want)
 	have[syntax.OptionPartitions], want[syntax.OptionPartitions] = strconv.Itoa(a.box.catalog().Width(a.have)), a.stated(syntax.OptionPartitions)
+	if chosen := a.box.catalog().Streams[ids.StreamID(a.have.Stream.Id)].GetWidening().GetChosenPartitions(); chosen != 0 && want[syntax.OptionPartitions] == strconv.Itoa(int(chosen)) {
+		delete(want, syntax.OptionPartitions) // the cluster has widened the table since
+	}
 	have["reading"], want["reading"] = strconv.Itoa(record.ReadingVersion(a.have.Stream.Reading)), a.stated("reading")
 	for _, name := range slices.Sorted(maps.Keys(alterableOptions)) {
 		// The sandbox does not widen a relation, so the difference is still there in the last phase.

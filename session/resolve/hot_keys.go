@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -40,7 +41,7 @@ func (nr *Resolver) withCluster(ctx context.Context, width int, fn func(skew.Clu
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
-	fn(skew.Cluster{Partitions: cmp.Or(width, c.Partitions()), Nodes: len(c.State.Members), Sampler: sampler{ctx, nr.Samples}})
+	fn(skew.Cluster{Partitions: cmp.Or(width, catalog.DefaultWidth(c.State)), Nodes: len(c.State.Members), Sampler: sampler{ctx, nr.Samples}})
 }
 
 // SplitHotKeys splits the groupings of a view's new plan in place. It repeats the earlier choices, and makes the others from a sample of the input.

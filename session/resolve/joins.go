@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
@@ -23,7 +24,7 @@ func (nr *Resolver) NewJoins(ctx context.Context, width int) *tree.JoinOptions {
 		return nil
 	}
 	counts := sync.OnceValue(func() map[uint64]int64 { return nr.Counter.RowCounts(ctx, c) })
-	return &tree.JoinOptions{Partitions: cmp.Or(width, c.Partitions()), Rows: func(object uint64) int64 { return counts()[object] }}
+	return &tree.JoinOptions{Partitions: cmp.Or(width, catalog.DefaultWidth(c.State)), Rows: func(object uint64) int64 { return counts()[object] }}
 }
 
 // JoinsFor is NewJoins for a statement. A replacement keeps the joins that the old view has too.

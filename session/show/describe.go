@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -145,7 +146,7 @@ func (ex *Executor) showCreateFunction(ctx context.Context, st *syntax.Describe,
 
 // withWidth returns a stream or table whose definition states its width, if a new object would get another one.
 func withWidth(c *catalogcache.Snapshot, o *sql.Object) *sql.Object {
-	if o.Stream == nil || o.Stream.Topic != nil || c.OriginalPartitions() == c.Partitions() {
+	if o.Stream == nil || o.Stream.Topic != nil || c.OriginalPartitions() == catalog.DefaultWidth(c.State) {
 		return o
 	}
 	stated := *o

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -13,8 +14,8 @@ import (
 // finished the tick, so that each other node gets one message instead of one for each partition and view. A timer bounds the delay,
 // so that a slow partition, view or node does not stall the others.
 const (
-	// holdPerNode sets the bound while ticks are fast. It is half of the coordinator's shortest tick interval per node.
-	holdPerNode = 200 * time.Microsecond
+	// holdPerNode sets the bound while ticks are fast.
+	holdPerNode = ticks.PerNode / 2
 	// mostHold is the bound while ticks are slow, when no client waits for them.
 	mostHold = 20 * time.Millisecond
 )

@@ -437,7 +437,7 @@ func stepOf(m *internalv1.Step, partitions int) (*shuffle.Step, error) {
 			if int(target) >= partitions || p.Delta == nil {
 				return nil, fault.New(fault.Corrupted, "exchange: received rows for invalid partition %d of %d", target, partitions)
 			}
-			st.Parts = append(st.Parts, shuffle.EncodedPart(ids.PartitionID(target), p.Delta, p.Bytes))
+			st.Parts = append(st.Parts, shuffle.EncodedPart(ids.Slot(target), p.Delta, p.Bytes))
 		}
 	}
 	return st, nil

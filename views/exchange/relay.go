@@ -44,7 +44,7 @@ func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig) {
 		r.primaries = append(r.primaries, node)
 		if node != "" {
 			nodes[node] = r.direct[node]
-			r.relay = node // the last partition has the least work, because narrow objects use the first ones
+			r.relay = node // the last partition has the least work, because internal tables use the first ones
 		}
 	}
 	r.direct, r.leading = nodes, len(nodes)

@@ -79,7 +79,7 @@ func newScaleSim(t *testing.T, nodes, partitions, objects int) *scaleSim {
 			cut := progress.Cut{Tick: s.tick, Positions: make([]progress.Position, s.width(stream))}
 			at := progress.Standing{Done: s.tick, NextDue: progress.DueNever, NextTick: progress.MaxTick}
 			shape := progress.Shape{Created: s.tick, Sources: make([]progress.Source, s.width(stream))}
-			n.groups[stream] = progress.NewGroup(shape, []*progress.Target[struct{}]{progress.NewTarget[struct{}](n.parts[0], at, cut)})
+			n.groups[stream] = progress.NewGroup(shape, []*progress.Target[struct{}]{progress.NewTarget[struct{}](ids.Slot(n.parts[0]), at, cut)})
 		}
 	}
 	s.run(func(ids.PartitionID) []ids.StreamID { return nil }, nil) // the first reports say that any stream may have records

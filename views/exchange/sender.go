@@ -249,12 +249,12 @@ func (o *sender) attach(a *internalv1.Attach) error {
 	if a.InputView != s.Plan().SwitchedInput() {
 		return fault.New(fault.Stale, "exchange: an input of view %q has been widened, and one of the nodes has not applied that yet", s.Plan().View.Name)
 	}
-	targets := make([]ids.PartitionID, len(a.Targets))
+	targets := make([]ids.Slot, len(a.Targets))
 	for i, t := range a.Targets {
 		if int(t) >= s.Plan().View.Partitions {
 			return fault.New(fault.Invalid, "exchange: invalid partition %d of %d", t, s.Plan().View.Partitions)
 		}
-		targets[i] = ids.PartitionID(t)
+		targets[i] = ids.Slot(t)
 	}
 	req := source.Request{
 		Consumer: int(a.Consumer), Targets: targets, TimesOnly: a.MarksOnly, Position: progress.PositionOf(a.Position),

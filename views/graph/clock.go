@@ -50,7 +50,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 		time   int
 	}
 	streams, times := map[reading]int{}, map[uint64]int{}
-	first := make([]progress.ClockPlace, len(t.marks)) // of each input: where the clock has its partition 0
+	first := make([]progress.ClockPlace, len(t.marks)) // of each input: where the clock has its slot 0
 	for i, m := range t.marks {
 		def := m.stream.Stream
 		r := reading{cmp.Or(def.Topic.GetLaneOf(), def.Id), times[def.Id]}
@@ -67,7 +67,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 		s := &c.Streams[at]
 		first[i] = progress.ClockPlace{Stream: at, Source: len(s.Absent)}
 		layout, lane := m.stream.layout, int(def.Topic.GetLane())
-		for p := range ids.PartitionID(t.Inputs[m.input].Span) {
+		for _, p := range t.Inputs[m.input].partitions() {
 			_, present := layout.Partition(p, lane)
 			s.Absent, s.AddedAfter = append(s.Absent, !present), append(s.AddedAfter, layout.AddedAfter(p, lane))
 		}
@@ -77,7 +77,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 		c.Places[i] = progress.ClockPlace{Stream: -1}
 		for s, m := range t.marks {
 			if m.input == f.Input {
-				c.Places[i] = progress.ClockPlace{Stream: first[s].Stream, Source: first[s].Source + int(f.Partition)}
+				c.Places[i] = progress.ClockPlace{Stream: first[s].Stream, Source: first[s].Source + int(f.Slot)}
 			}
 		}
 	}

@@ -39,7 +39,7 @@ type Source struct {
 	AppendOnly bool           // it sends no retractions
 	Exchange   *plan.Exchange // nil: see LocalTarget and PlacementColumns
 	route      route
-	Span       int      // it runs in the partitions below this number
+	Slots      Slots    // the partitions in which it runs
 	Consumers  []*Input // the inputs that read it
 	Probed     bool     // its only reader looks up the rows, and needs only their changes
 }
@@ -85,12 +85,13 @@ type Target struct {
 
 // Input is an input of a target. It provides rows, or only event times.
 type Input struct {
-	Source   *Source
-	Leaf     int  // the operator that receives the rows; -1: only positions are needed
-	Local    bool // a target reads only the partitions whose LocalTarget it is
-	Span     int  // the input is read in the partitions below this number
-	Level    int  // a backfill completes all inputs of lower levels first
-	Consumer int  // its index in Source.Consumers
+	Source    *Source
+	Leaf      int  // the operator that receives the rows; -1: only positions are needed
+	Local     bool // a target reads only the partitions whose LocalTarget it is
+	Span      int  // the input is read in so many of the source's slots, from the first
+	Colocated bool // each target reads only its own partition
+	Level     int  // a backfill completes all inputs of lower levels first
+	Consumer  int  // its index in Source.Consumers
 }
 
 // markPlan says by which input a stage learns of a stream's event times.
@@ -342,8 +343,8 @@ func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 	if marks {
 		g.addMarks(t)
 	}
-	if len(t.Inputs) == 0 { // constant rows: nothing else would tell it of ticks
-		t.Inputs = []*Input{{Source: g.clock(index), Leaf: -1, Local: true}}
+	if len(t.Inputs) == 0 || slices.ContainsFunc(t.Inputs, (*Input).missesTargets) { // nothing else would tell each target of ticks
+		t.Inputs = append(t.Inputs, &Input{Source: g.clock(index), Leaf: -1, Local: true})
 	}
 	for _, in := range t.Inputs { // numbered last: marks and the clock are consumers too
 		in.Consumer = len(in.Source.Consumers)

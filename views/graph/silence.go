@@ -27,7 +27,7 @@ func causesOf(t *Target) causes {
 	for _, in := range t.Inputs {
 		if l := in.Source.Log; l != nil {
 			c.logs = append(c.logs, l.StoredIn())
-			for p := range ids.PartitionID(in.Span) {
+			for _, p := range in.partitions() {
 				if l.Has(p) {
 					c.parts = append(c.parts, p)
 				}

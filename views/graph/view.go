@@ -42,10 +42,10 @@ type View struct {
 	Uses       []ids.StreamID // the views that it reads directly
 	Codec      *store.Codec
 	timing     *timing.View
-	depth      int             // above that of all views that it reads
-	Keyless    ids.PartitionID // the partition that runs the stages without a key
-	Partitions int             // its width
-
+	depth      int      // above that of all views that it reads
+	Keyless    ids.Slot // runs the stages without a key
+	Partitions int      // its width
+	Slots      Slots
 }
 
 // CompiledFrom reports whether def has the view's plan and starting point.
@@ -58,7 +58,7 @@ func (v *View) CompiledFrom(def *internalv1.ViewDef) bool {
 func Compile(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef, views Lookup, st *internalv1.ClusterState) (*View, error) {
 	v := &View{
 		ID: ids.StreamID(def.Id), Name: def.Name, Def: def, Created: ids.Tick(def.CreatedTick), StartNow: def.StartNow && def.StartTick == 0,
-		Start: ids.Tick(def.StartTick), Partitions: catalog.ViewWidth(st, def), Keyless: ids.PartitionID(def.KeylessPartition), Plan: &plan.Plan{},
+		Start: ids.Tick(def.StartTick), Partitions: catalog.ViewWidth(st, def), Slots: catalog.ViewPartitions(st, def), Keyless: ids.Slot(def.KeylessPartition), Plan: &plan.Plan{},
 		Predecessor: ids.StreamID(def.Inheritance.GetFrom()), Origin: ids.StreamID(catalog.Origin(def)), Ancestor: ids.StreamID(catalog.Ancestor(def)),
 	}
 	if v.Patch = catalog.IsPatch(def); !v.Patch { // these fields of a patch describe its view

@@ -14,7 +14,30 @@ import (
 // A plan does not depend on any width. This file decides in which partitions each input is read, and where its rows go if the plan has no exchange
 // for them. ../DESIGN.md has the rules.
 
-// span returns the number of cluster partitions, from 0, in which the log is read. The stream need not have a partition in each of them.
+// inOwnPartitions reports whether a source reads its log only where that has partitions, and numbers them as the log does. A view without
+// ViewDef.slots numbers them as the cluster does, also in its stored positions, and so reads an empty log in the others. That would misplace
+// the rows of a table that has other numbers than the cluster.
+func (s *Source) inOwnPartitions() bool {
+	return len(s.View.Def.Slots) > 0 || s.Log.Compacted() && !s.Log.layout.Direct()
+}
+
+// partitions returns the cluster's partitions that store the first n of the stream's, as far as they belong to this lane.
+func (l *Log) partitions(n int) (out Slots) {
+	for i := range n {
+		if p, lane := l.layout.Place(i); lane == int(l.Stream.Topic.GetLane()) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// missesTargets reports whether the input has no inflow for some target. The result stays the same when a log is widened.
+func (in *Input) missesTargets() bool {
+	s := in.Source
+	return in.Local && s.Log != nil && s.inOwnPartitions() && len(s.Log.partitions(s.Log.layout.WidthAt(0))) < s.View.Partitions && !s.Log.OwnTable
+}
+
+// span returns the number of cluster partitions, from 0, that include all of the log's.
 func (l *Log) span() int {
 	n := l.layout.Cluster
 	for _, e := range l.layout.Extents {
@@ -43,7 +66,7 @@ func (in *Input) Awaits(p ids.PartitionID) bool {
 
 // route says to which target a source sends the rows that the plan leaves in their partition.
 type route struct {
-	fold   int   // source partition q sends to (q mod fold) mod the view's width; 0: to q mod the view's width
+	fold   int   // the source in slot q sends to (q mod fold) mod the view's width; 0: to q mod the view's width
 	home   bool  // all rows go to the view's keyless partition instead
 	placed []int // if not nil, each row goes to the hash of these columns of the input view instead
 }
@@ -93,15 +116,15 @@ func redirectScans(p *plan.Plan, inputs []*internalv1.ViewInput) {
 	}
 }
 
-// LocalTarget returns the target that gets the rows of the source in partition q if they are not hashed, and its counts in any case.
-func (s *Source) LocalTarget(q ids.PartitionID) ids.PartitionID {
+// LocalTarget returns the target that gets the rows of the source in slot q if they are not hashed, and its counts in any case.
+func (s *Source) LocalTarget(q ids.Slot) ids.Slot {
 	if s.route.home {
 		return s.View.Keyless
 	}
 	if s.route.fold > 0 {
-		q %= ids.PartitionID(s.route.fold)
+		q %= ids.Slot(s.route.fold)
 	}
-	return q % ids.PartitionID(s.View.Partitions)
+	return q % ids.Slot(s.View.Partitions)
 }
 
 // local reports whether each partition of the source feeds one target, and each target has such a partition.
@@ -116,40 +139,52 @@ func (s *Source) SwitchedInput() uint64 { return s.View.widenedInput(s.InputView
 // setSpan decides in which partitions an input is read, once Local is final.
 func (in *Input) setSpan() {
 	s := in.Source
+	var slots Slots
 	switch {
 	case s.Log == nil:
-		in.Span = s.From.View.Partitions
+		slots = s.From.View.Slots
+	case s.Log.ID == 0:
+		slots = s.View.Slots
+	case s.inOwnPartitions():
+		slots = s.Log.partitions(s.Log.layout.Partitions)
 	case in.Local: // a target without a source would not learn of ticks, so it reads an empty log
-		in.Span = max(s.Log.span(), s.View.Partitions)
+		slots = lowestPartitions(max(s.Log.span(), s.View.Partitions))
 	default:
-		in.Span = s.Log.span()
+		slots = lowestPartitions(s.Log.span())
 	}
-	s.Span = max(s.Span, in.Span)
+	if in.Span = len(slots); in.Span > len(s.Slots) {
+		s.Slots = slots
+	}
+	in.Colocated = in.Local && slices.Equal(slots, s.View.Slots)
 }
+
+// partitions returns the partitions in which the input is read.
+func (in *Input) partitions() Slots { return in.Source.Slots[:in.Span] }
 
 // Inflow is an input of a target stage from one partition.
 type Inflow struct {
 	Input     int
+	Slot      ids.Slot // of the source
 	Partition ids.PartitionID
 }
 
-// Inflows returns all that a target in a partition reads, ordered by input and then by partition.
+// Inflows returns all that a target in a partition reads, ordered by input and then by slot.
 func (t *Target) Inflows(p ids.PartitionID) []Inflow {
 	var out []Inflow
 	for i, in := range t.Inputs {
-		out = in.appendInflows(out, i, p)
+		out = in.appendInflows(out, i, t.View.Slots.Of(p))
 	}
 	return out
 }
 
-func (in *Input) appendInflows(out []Inflow, input int, p ids.PartitionID) []Inflow {
+func (in *Input) appendInflows(out []Inflow, input int, target ids.Slot) []Inflow {
 	first, step := 0, 1
 	if fold := in.Source.route.fold; in.Local && fold%in.Source.View.Partitions == 0 {
-		first, step = int(p), in.Source.View.Partitions
+		first, step = int(target), in.Source.View.Partitions
 	}
 	for q := first; q < in.Span; q += step {
-		if !in.Local || in.Source.LocalTarget(ids.PartitionID(q)) == p {
-			out = append(out, Inflow{input, ids.PartitionID(q)})
+		if !in.Local || in.Source.LocalTarget(ids.Slot(q)) == target {
+			out = append(out, Inflow{input, ids.Slot(q), in.Source.Slots[q]})
 		}
 	}
 	return out
@@ -163,7 +198,7 @@ func (in *Input) InflowCount(p ids.PartitionID) int {
 	case in.Span == in.Source.View.Partitions:
 		return 1
 	}
-	return len(in.appendInflows(nil, 0, p))
+	return len(in.appendInflows(nil, 0, in.Source.View.Slots.Of(p)))
 }
 
 // Extents describes the positions of the target in a partition, to be stored with them. It is nil if all inputs have the view's width.
@@ -225,11 +260,14 @@ func (v *View) InputsChanged(st *internalv1.ClusterState, def *internalv1.ViewDe
 }
 
 // Occupies reports whether the view has rows in a partition.
-func (v *View) Occupies(p ids.PartitionID) bool { return int(p) < v.Partitions }
+func (v *View) Occupies(p ids.PartitionID) bool {
+	_, ok := v.Slots.Find(p)
+	return ok
+}
 
 // FillsCluster reports whether the view and all its inputs run in every partition.
 func (v *View) FillsCluster(partitions int) bool {
-	return v.Partitions == partitions && !slices.ContainsFunc(v.Sources, func(s *Source) bool { return s.Span != partitions })
+	return v.Partitions == partitions && !slices.ContainsFunc(v.Sources, func(s *Source) bool { return len(s.Slots) != partitions })
 }
 
 // InputsFirst orders the views of a state so that each follows the views that it reads. IDs give that order, unless an input has been widened.

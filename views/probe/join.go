@@ -92,7 +92,7 @@ func (j *Join) request(keys *record.Delta) {
 	for i := range keys.N {
 		hashed = record.AppendPartitionKey(hashed[:0], keys, placed, i)
 		key := appendKey(nil, keys, all, i)
-		j.add(ids.PartitionID(ring.Partition(hashed, view.Partitions)), key)
+		j.add(view.Slots[ring.Partition(hashed, view.Partitions)], key)
 		j.requested += int64(cap(key))
 	}
 }
@@ -110,8 +110,10 @@ func (j *Join) requestEverywhere(keys *record.Delta) {
 		j.indexed.Expect(key)
 	}
 	slices.SortFunc(encoded, bytes.Compare) // once, instead of in each partition
-	for p := 0; p < j.Right.From.View.Partitions && encoded != nil; p++ {
-		j.add(ids.PartitionID(p), encoded...)
+	for _, p := range j.Right.From.View.Slots {
+		if encoded != nil {
+			j.add(p, encoded...)
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ type Step[R any] struct {
 
 // Rows are what a step has for one target. R is whatever the caller needs to work on them.
 type Rows[R any] struct {
-	Target ids.PartitionID
+	Target ids.Slot
 	Bytes  int64
 	Data   R
 }
@@ -62,7 +62,7 @@ type Group[R any] struct {
 	events  *Clock     // nil: no marks are needed, or the history isn't done
 	steps   []MarkStep // the rises of the marks that some target hasn't passed; slices of it that were handed out never change
 	targets []*Target[R]
-	byPart  []*Target[R] // nil: not of this group
+	bySlot  []*Target[R] // nil: not of this group
 
 	stopped  bool
 	broken   bool // a feed broke in the middle of a tick that can't be told in pieces: all begins again at what is stored
@@ -128,10 +128,10 @@ func NewGroup[R any](shape Shape, targets []*Target[R]) *Group[R] {
 		}
 	}
 	for _, t := range targets {
-		if n := int(t.Partition) + 1 - len(g.byPart); n > 0 {
-			g.byPart = append(g.byPart, make([]*Target[R], n)...)
+		if n := int(t.Slot) + 1 - len(g.bySlot); n > 0 {
+			g.bySlot = append(g.bySlot, make([]*Target[R], n)...)
 		}
-		g.byPart[t.Partition] = t
+		g.bySlot[t.Slot] = t
 	}
 	if shape.Clock != nil && start.Tick >= shape.Created {
 		g.beginEvents(start)
@@ -228,11 +228,11 @@ func (g *Group[R]) endPartial(in *input, st *Step[R]) {
 	}
 }
 
-func (g *Group[R]) targetOf(p ids.PartitionID) *Target[R] {
-	if int(p) >= len(g.byPart) {
+func (g *Group[R]) targetOf(p ids.Slot) *Target[R] {
+	if int(p) >= len(g.bySlot) {
 		return nil
 	}
-	return g.byPart[p]
+	return g.bySlot[p]
 }
 
 // hear notes that a source has sent something, and tells whether it was the last log that hadn't.
@@ -451,7 +451,7 @@ func (g *Group[R]) Stop() {
 func (g *Group[R]) Remove(t *Target[R]) {
 	t.stopped = true
 	g.drop(t)
-	g.byPart[t.Partition] = nil
+	g.bySlot[t.Slot] = nil
 	g.targets = slices.DeleteFunc(slices.Clone(g.targets), func(o *Target[R]) bool { return o == t })
 }
 
@@ -512,7 +512,7 @@ func (g *Group[R]) String() string {
 		fmt.Fprintf(&b, "\n  source %d: %+v received %+v pending %d queued %d", i, g.front.Sources[i], in.received, len(in.pending), in.queued)
 	}
 	for _, t := range g.targets {
-		fmt.Fprintf(&b, "\n  target %d: %+v queue %d (%d B) working %v", t.Partition, t.Standing, len(t.queue), t.queued, t.working)
+		fmt.Fprintf(&b, "\n  target %d: %+v queue %d (%d B) working %v", t.Slot, t.Standing, len(t.queue), t.queued, t.working)
 	}
 	return b.String()
 }

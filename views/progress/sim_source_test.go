@@ -130,7 +130,7 @@ func (in *simInput) send() bool {
 func (in *simInput) add(st *Step[delivery], b *simBatch) {
 	for p := range ids.PartitionID(3) {
 		if rows := b.rows[p]; len(rows) > 0 {
-			st.Rows = append(st.Rows, Rows[delivery]{Target: p, Bytes: int64(100 * len(rows)), Data: delivery{rows, in.feed}})
+			st.Rows = append(st.Rows, Rows[delivery]{Target: ids.Slot(p), Bytes: int64(100 * len(rows)), Data: delivery{rows, in.feed}})
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (t *simTarget) load() *Target[delivery] {
 	}
 	loaded := t.cut
 	loaded.Positions = slices.Clone(t.cut.Positions)
-	t.at = NewTarget[delivery](t.p, Standing{Done: t.applied, NextDue: next, NextTick: MaxTick}, loaded)
+	t.at = NewTarget[delivery](ids.Slot(t.p), Standing{Done: t.applied, NextDue: next, NextTick: MaxTick}, loaded)
 	return t.at
 }
 

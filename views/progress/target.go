@@ -13,7 +13,7 @@ var noMarks = operator.NoMarks
 
 // Target is one target partition as its group knows it.
 type Target[R any] struct {
-	Partition ids.PartitionID
+	Slot ids.Slot
 	Standing
 	loaded Cut // what it had stored when it was loaded; immutable
 
@@ -26,8 +26,8 @@ type Target[R any] struct {
 }
 
 // NewTarget makes a target that was loaded with these positions.
-func NewTarget[R any](p ids.PartitionID, now Standing, loaded Cut) *Target[R] {
-	return &Target[R]{Partition: p, Standing: now, loaded: loaded}
+func NewTarget[R any](p ids.Slot, now Standing, loaded Cut) *Target[R] {
+	return &Target[R]{Slot: p, Standing: now, loaded: loaded}
 }
 
 // Standing is where a target stands after its last work.

@@ -34,7 +34,8 @@ func (l *log) isTable() bool { return len(l.def.Stream.PrimaryKey) > 0 }
 
 // addScans makes a source read the records of the stream def, which are in the log of stored.
 func (r *Replay) addScans(s *source, def, stored *internalv1.StreamDef) error {
-	for p := range uint32(s.Span) {
+	for _, partition := range s.Slots {
+		p := uint32(partition)
 		decoder, err := dataflow.NewDecoder(formats.SchemaAt(def.Stream, s.Log.Stream.Schema), s.Log.Columns)
 		if err != nil {
 			return err

@@ -81,7 +81,7 @@ func (r *Replay) Add(st *internalv1.ClusterState, id ids.StreamID) (*View, error
 			continue
 		}
 		def := proto.CloneOf(st.Views[at])
-		if def.Partitions, def.KeylessPartition = 1, 0; def.Widening != nil {
+		if def.Partitions, def.Slots, def.KeylessPartition = 1, nil, 0; def.Widening != nil {
 			def.Widening.Watermarks = nil // they belong to the time of the widening
 		}
 		compiled, err := graph.Compile(def, streams, r.lookup, st)

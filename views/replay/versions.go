@@ -29,7 +29,7 @@ type version struct {
 func (r *Replay) versionsOf(current *View, streams map[ids.StreamID]*internalv1.StreamDef, st *internalv1.ClusterState) ([]*View, error) {
 	versions := []*View{current}
 	for _, e := range slices.Backward(catalog.EarlierDefinitions(current.Def)) {
-		e.Def.Partitions = 1
+		e.Def.Partitions, e.Def.Slots = 1, nil
 		compiled, err := graph.Compile(e.Def, streams, r.lookup, st)
 		if err != nil || !fitsInputs(compiled, current.View) { // an input has been dropped or changed; see Replay.Forgotten
 			break

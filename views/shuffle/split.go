@@ -17,7 +17,7 @@ type Splitter struct {
 	partitions int
 	key        []byte
 	rows       [][]int32 // by target
-	used       []ids.PartitionID
+	used       []ids.Slot
 	order      []int32    // scratch for inOne
 	free       *sync.Pool // of *pieces
 	large      *Pools
@@ -55,7 +55,7 @@ func NewSplitter(x *plan.Exchange, partitions int, free *sync.Pool, large *Pools
 }
 
 // Split copies the rows of d into parts for the targets for which want is true. Without an exchange key, all rows go to the target to.
-func (s *Splitter) Split(to ids.PartitionID, d *record.Delta, want []bool) []Part {
+func (s *Splitter) Split(to ids.Slot, d *record.Delta, want []bool) []Part {
 	if d.N == 0 {
 		return nil
 	}
@@ -74,7 +74,7 @@ func (s *Splitter) Split(to ids.PartitionID, d *record.Delta, want []bool) []Par
 	}
 	for i := range d.N {
 		s.key = record.AppendPartitionKey(s.key[:0], d, s.exchange.Key, i)
-		t := ring.Partition(s.key, s.partitions)
+		t := ids.Slot(ring.Partition(s.key, s.partitions))
 		if !want[t] {
 			continue
 		}
@@ -99,7 +99,7 @@ func (s *Splitter) Split(to ids.PartitionID, d *record.Delta, want []bool) []Par
 }
 
 // piece returns the rows of d that go to a target.
-func (s *Splitter) piece(t ids.PartitionID, d *record.Delta) Part {
+func (s *Splitter) piece(t ids.Slot, d *record.Delta) Part {
 	rows := s.rows[t]
 	home := &s.large[min(bits.Len(uint(len(rows))), len(s.large)-1)]
 	in, _ := home.Get().(*pieces)
@@ -156,7 +156,7 @@ func (s *Splitter) broadcast(d *record.Delta, want []bool) []Part {
 		if parts == nil {
 			d = d.Clone()
 		}
-		parts = append(parts, Part{Target: ids.PartitionID(t), delta: d, Bytes: d.Bytes()})
+		parts = append(parts, Part{Target: ids.Slot(t), delta: d, Bytes: d.Bytes()})
 	}
 	return parts
 }

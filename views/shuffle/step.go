@@ -21,7 +21,7 @@ type Step struct {
 
 // Part is the rows of a step for one target, as a delta or still encoded.
 type Part struct {
-	Target   ids.PartitionID
+	Target   ids.Slot
 	delta    *record.Delta
 	from, to int32 // the rows of delta; to 0: all
 	raw      []byte
@@ -84,7 +84,7 @@ type Recycler struct {
 }
 
 // Part returns a part with all rows of d, whose Release returns d to the recycler.
-func (s *Recycler) Part(target ids.PartitionID, d *record.Delta) Part {
+func (s *Recycler) Part(target ids.Slot, d *record.Delta) Part {
 	return Part{Target: target, delta: d, Bytes: d.Bytes(), by: s}
 }
 
@@ -120,11 +120,11 @@ func (s *Recycler) NewDelta(schema record.Schema, d *record.Delta) *record.Delta
 }
 
 // NewPart returns a part with all rows of d, which must not change afterwards.
-func NewPart(target ids.PartitionID, d *record.Delta) Part {
+func NewPart(target ids.Slot, d *record.Delta) Part {
 	return Part{Target: target, delta: d, Bytes: d.Bytes()}
 }
 
 // EncodedPart returns a part whose rows were encoded by record.MarshalDelta. bytes is their decoded size.
-func EncodedPart(target ids.PartitionID, raw []byte, bytes int64) Part {
+func EncodedPart(target ids.Slot, raw []byte, bytes int64) Part {
 	return Part{Target: target, raw: raw, Bytes: bytes}
 }

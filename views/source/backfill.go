@@ -258,7 +258,7 @@ func (s *Source) allHere() bool {
 	n, want := 0, 0
 	for _, in := range s.plan.Consumers {
 		switch {
-		case int(s.p) >= in.Span:
+		case int(s.slot) >= in.Span:
 		case in.Local:
 			want++
 		default:

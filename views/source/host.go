@@ -54,8 +54,9 @@ type Host struct {
 	deps     Deps
 	decoded  *decodedBatches
 	deferred deferredSources
-	pieces   sync.Pool   // memory of small steps; one of thousands of views has few rows in flight
-	waiting  atomic.Bool // see TakeWaiting
+	pieces   sync.Pool    // memory of small steps; one of thousands of views has few rows in flight
+	waiting  atomic.Bool  // see TakeWaiting
+	nodes    atomic.Int32 // with primaries
 
 	metDamage atomic.Bool
 
@@ -102,7 +103,7 @@ func (h *Host) DecodedBytes() int64 { return h.decoded.size() }
 // Wake schedules or defers the sources of a log whose closed tick has advanced from before to closed.
 func (h *Host) Wake(sources []*Source, before, closed ids.Tick, hasRecords bool) {
 	for _, s := range sources {
-		if before < s.view.Created || hasRecords && !h.deferred.add(s, before, closed) {
+		if before < s.view.Created || hasRecords && !h.deferred.add(s, before, closed) && !h.pace(s, before, closed) {
 			h.deps.Scheduler.Wake(s)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // Reader is the source's end of a subscription by a group of targets, which may be on another node.
 type Reader struct {
 	consumer int // among the source's
-	targets  []ids.PartitionID
+	targets  []ids.Slot
 	want     []bool
 	stops    []ids.Offset // see Request
 	window   int64        // bytes
@@ -54,7 +54,7 @@ type Truncation struct {
 // Request says what a reader needs from a source.
 type Request struct {
 	Consumer   int // see graph.Input.Consumer
-	Targets    []ids.PartitionID
+	Targets    []ids.Slot
 	TimesOnly  bool              // the steps need positions but no rows
 	Position   progress.Position // where to resume
 	Window     int64             // bytes that may be delivered and not yet released
@@ -92,7 +92,7 @@ func (r *Reader) full() bool { return r.outstanding.Load() >= r.window }
 func (r *Reader) halfEmpty() bool { return r.outstanding.Load() <= r.window/2 }
 
 // take delivers what a step has for this reader; counted is the target that gets the step's counts. Called with the source's mu held.
-func (r *Reader) take(st *shuffle.Step, counted ids.PartitionID) {
+func (r *Reader) take(st *shuffle.Step, counted ids.Slot) {
 	if r.closed {
 		return
 	}

@@ -42,7 +42,7 @@ func (s *Source) repartition(st *shuffle.Step, d *record.Delta) error {
 			out = result.Clone()
 		}
 		if out.N > 0 && s.want[t] {
-			st.Parts = append(st.Parts, shuffle.NewPart(ids.PartitionID(t), out))
+			st.Parts = append(st.Parts, shuffle.NewPart(ids.Slot(t), out))
 		}
 	}
 	if s.workspace.frag != nil {

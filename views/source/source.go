@@ -33,7 +33,8 @@ type Source struct {
 	plan  *graph.Source
 	up    Upstream // whose output it reads; nil: it reads a log
 	p     ids.PartitionID
-	to    ids.PartitionID // the localTarget of p
+	slot  ids.Slot // of p, among those of the source
+	to    ids.Slot // the LocalTarget of that slot
 	epoch ids.Epoch
 
 	// mu guards who reads and where. It is free while a chunk is read: reading may take long, and Configure waits for mu.
@@ -65,6 +66,7 @@ type Source struct {
 	waiting          atomic.Bool   // some reader waits until up has reached the view's created_tick
 	bulk             atomic.Bool   // the last chunk was history, or far behind
 	light            atomic.Bool   // it was of a stream, with few records in each tick: the next may be deferred
+	paced            atomic.Bool   // a timer of Host.pace will wake it
 	scratch          atomic.Int64  // this and the next: see keepScratch
 	worked           atomic.Int64  // when the last chunk was read, in nanoseconds
 
@@ -103,7 +105,8 @@ type scan struct {
 
 // NewSource returns a source for one epoch of a partition. up is nil if the plan reads a log. The caller must eventually call Stop.
 func (set *Set) NewSource(plan *graph.Source, p ids.PartitionID, epoch ids.Epoch, up Upstream) *Source {
-	s := &Source{host: set.host, set: set, view: set.view, plan: plan, p: p, to: plan.LocalTarget(p), epoch: epoch, up: up, account: set.mode.Usage.NewAccount()}
+	slot := plan.Slots.Of(p)
+	s := &Source{host: set.host, set: set, view: set.view, plan: plan, p: p, slot: slot, to: plan.LocalTarget(slot), epoch: epoch, up: up, account: set.mode.Usage.NewAccount()}
 	s.Join(set.mode.Tasks, false)
 	for range plan.Consumers {
 		s.durable = append(s.durable, make([]ids.Offset, plan.View.Partitions))
@@ -624,13 +627,13 @@ func (r *Reader) SetDurable(offset ids.Offset) {
 	s.setLow()
 }
 
-// ForgetDurable resets the durable offsets of targets that have moved, because their new node may resume from earlier positions.
-func (s *Source) ForgetDurable(targets []ids.PartitionID) {
+// ForgetDurable resets the durable offsets of the targets in partitions that have moved, because their new node may resume from earlier positions.
+func (s *Source) ForgetDurable(moved []ids.PartitionID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range s.durable {
-		for _, t := range targets {
-			if int(t) < len(d) {
+		for _, p := range moved {
+			if t, ok := s.view.Slots.Find(p); ok {
 				d[t] = 0
 			}
 		}
@@ -643,7 +646,7 @@ func (s *Source) setLow() {
 	low := ids.Offset(math.MaxUint64)
 	for i, in := range s.plan.Consumers {
 		switch {
-		case int(s.p) >= in.Span:
+		case int(s.slot) >= in.Span:
 		case in.Local:
 			low = min(low, s.durable[i][s.to])
 		default:
@@ -656,7 +659,7 @@ func (s *Source) setLow() {
 }
 
 // unhashed returns the target of the source's rows if they are not distributed by a key.
-func (s *Source) unhashed() ids.PartitionID {
+func (s *Source) unhashed() ids.Slot {
 	if s.plan.Exchange != nil {
 		return s.view.Keyless
 	}

@@ -101,9 +101,9 @@ func (v healthyView) Restart()                   { v.t.Error("the view was resta
 // newTestSource returns a source of the column n. Its scheduler has no workers, so it runs only in readTo.
 func newTestSource(t *testing.T, logs LogReader, created ids.Tick) *Source {
 	schema := record.Schema{{Name: "n", Type: record.BigInt}}
-	v := &graph.View{ID: 100, Origin: 100, Name: "v", Created: created, Partitions: 1}
+	v := &graph.View{ID: 100, Origin: 100, Name: "v", Created: created, Partitions: 1, Slots: graph.Slots{0}}
 	v.Sources = []*graph.Source{{
-		View: v, Log: &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"n"}}, Schema: schema, Consumers: []*graph.Input{{Span: 1}},
+		View: v, Slots: v.Slots, Log: &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"n"}}, Schema: schema, Consumers: []*graph.Input{{Span: 1}},
 		Ops: []plan.Op{
 			{Kind: plan.OpScan, Schema: schema, Scan: &plan.Scan{Kind: plan.ScanStream, Object: testStream, Columns: []string{"n"}}},
 			{Kind: plan.OpProject, Inputs: []int{0}, Schema: schema, Project: &plan.Project{Exprs: []plan.Expr{{Kind: plan.ExprCol, Type: record.BigInt}}}},
@@ -137,7 +137,7 @@ type collector struct {
 
 func collect(t *testing.T, s *Source, from progress.Position) *collector {
 	c := &collector{t: t}
-	r := s.NewReader(Request{Targets: []ids.PartitionID{0}, Position: from, Window: 1 << 30}, func(st *shuffle.Step, _ int64) {
+	r := s.NewReader(Request{Targets: []ids.Slot{0}, Position: from, Window: 1 << 30}, func(st *shuffle.Step, _ int64) {
 		for _, p := range st.Parts {
 			c.rows = append(c.rows, p.Rows(&record.Delta{}).Cols[0].Ints...)
 		}
