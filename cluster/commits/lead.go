@@ -49,7 +49,7 @@ const tickLead ids.Tick = 1_000_000
 func (l *lead) Loaded() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if tick := l.journal.TruncatedAt(); tick != 0 {
+	if tick := l.journal.TruncatedAt(keyPrefix); tick != 0 {
 		l.ids.LostUpTo(min(tick, l.srv.Newest()) + tickLead)
 	}
 	l.ids.Committed(l.tellAll)
@@ -74,7 +74,7 @@ const reasonForgotten = "COMMIT_FORGOTTEN"
 
 // Decide implements internalv1.CommitsServer.
 func (s *Server) Decide(ctx context.Context, req *internalv1.CommitDecideRequest) (*Decision, error) {
-	at, err := s.journal.Lead(string(keyOf(req.Transaction)))
+	at, err := s.journal.Lead(keyPrefix, string(keyOf(req.Transaction)))
 	if err != nil {
 		return nil, err
 	}

@@ -68,7 +68,8 @@ func New(d Deps) *Server {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.journal = journal.New(journal.Config{
 		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.Changed, Propose: d.Propose, Log: d.Log, Stream: internaltable.Commits, Urgent: true, SnapshotBytes: d.JournalBytes,
-		Kinds: []journal.Kind{{Prefix: keyPrefix, Open: func(l *journal.Lead) journal.State {
+		Peers: d.Peers, AdoptMethod: internalv1.Commits_Adopt_FullMethodName,
+		Kinds: []journal.Kind{{Prefix: keyPrefix, NameOf: func(key []byte) string { return string(key) }, Open: func(l *journal.Lead) journal.State {
 			return &lead{srv: s, journal: l, ids: NewDecisions(), changed: make(chan struct{})}
 		}}},
 	})
@@ -77,6 +78,11 @@ func New(d Deps) *Server {
 
 // Register enters the service that nodes have for each other.
 func (s *Server) Register(r grpc.ServiceRegistrar) { internalv1.RegisterCommitsServer(r, s) }
+
+// Adopt implements internalv1.CommitsServer.
+func (s *Server) Adopt(ctx context.Context, req *internalv1.AdoptRequest) (*internalv1.AdoptResponse, error) {
+	return s.journal.Adopt(ctx, req)
+}
 
 // Run coordinates until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
@@ -99,7 +105,7 @@ func (s *Server) forget() {
 		case <-s.ctx.Done():
 			return
 		}
-		for _, l := range s.journal.Leads() {
+		for _, l := range s.journal.Leads(keyPrefix) {
 			l.State(keyPrefix).(*lead).forgetOld()
 		}
 	}

@@ -4,4 +4,6 @@
 //
 // A Lead is this node's time as the primary of one partition. Within it one goroutine appends, one batch at a time: so the entries
 // of an Append are there together or not at all, and all is told in order.
+//
+// When the cluster gains partitions, most keys move to the new ones; see section.
 package journal

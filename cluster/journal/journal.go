@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -40,6 +41,10 @@ type State interface {
 type Kind struct {
 	Prefix byte
 	Open   func(*Lead) State // an empty state; it may append from Loaded on
+	// NameOf returns the name by which the coordinator of an entry is found.
+	NameOf func(key []byte) string
+	// Unfinished reports whether an entry describes work that its first coordinator must complete. It may be nil.
+	Unfinished func(Entry) bool
 }
 
 // Logs is what the journal needs of the node's partitions; partition.Host has it.
@@ -60,7 +65,10 @@ type Config struct {
 	Changed func() <-chan struct{}          // closed with the next state
 	Propose Propose
 	Kinds   []Kind
-	Log     *slog.Logger
+	Peers   partition.Peers
+	// AdoptMethod is the full name of the RPC that reaches Journal.Adopt of this journal on another node.
+	AdoptMethod string
+	Log         *slog.Logger
 	// SnapshotBytes is how long a partition's log grows before what is alive is appended again and the rest removed; 0: 16 MiB.
 	SnapshotBytes int64
 }
@@ -72,6 +80,14 @@ type Journal struct {
 	mu    sync.Mutex
 	leads map[ids.PartitionID]*Lead
 	again chan struct{} // a lead ended by itself
+
+	found atomic.Pointer[foundStream]
+}
+
+// foundStream is the result of streamOf for a state.
+type foundStream struct {
+	state *internalv1.ClusterState
+	id    ids.StreamID
 }
 
 // New returns a journal that does nothing before Run.
@@ -106,23 +122,29 @@ func (j *Journal) Run(ctx context.Context) error {
 
 // follow makes the leads agree with a state of the cluster.
 func (j *Journal) follow(ctx context.Context, all *sync.WaitGroup, st *internalv1.ClusterState) {
-	stream := j.streamOf(st)
+	stream, width := j.streamOf(st), catalog.CoordinatorPartitions(st)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, p := range st.GetPartitions() {
 		id := ids.PartitionID(p.Id)
-		l := j.leads[id]
+		l, previous := j.leads[id], j.leads[id]
 		leads := stream != 0 && p.Primary == string(j.cfg.Self)
-		if l != nil && (l.stream != stream || l.outdated(p)) {
+		if l != nil && (l.stream != stream || l.width != width || l.outdated(p)) {
 			l.stop()
 			delete(j.leads, id)
 			l = nil
 		}
 		if l == nil && leads {
-			l = newLead(ctx, j, id, stream)
+			l = newLead(ctx, j, id, stream, catalog.PartitionCounts(st), width)
+			l.since = st.Index
 			l.followed.Store(p.Epoch)
 			j.leads[id] = l
-			all.Go(func() { l.run() })
+			all.Go(func() {
+				if previous != nil { // its last write must not follow the first one of this lead
+					<-previous.finished
+				}
+				l.run()
+			})
 		} else if leads {
 			l.followed.Store(p.Epoch)
 		}
@@ -144,12 +166,17 @@ func (j *Journal) ended(l *Lead) {
 
 // streamOf returns the id of the journal's stream, 0 when it hasn't been made.
 func (j *Journal) streamOf(st *internalv1.ClusterState) ids.StreamID {
+	if last := j.found.Load(); last != nil && last.state == st {
+		return last.id
+	}
+	found := &foundStream{state: st}
 	for _, d := range st.GetStreams() {
 		if d.Internal && d.Stream.Name == j.cfg.Stream {
-			return ids.StreamID(d.Stream.Id)
+			found.id = ids.StreamID(d.Stream.Id)
 		}
 	}
-	return 0
+	j.found.Store(found)
+	return found.id
 }
 
 // Exists reports whether the journal's stream has been created.
@@ -170,7 +197,7 @@ func (j *Journal) Partition(ctx context.Context, key string) (ids.PartitionID, i
 }
 
 func partitionOf(st *internalv1.ClusterState, key string) ids.PartitionID {
-	return ring.Partition([]byte(key), catalog.OriginalPartitions(st))
+	return ring.Partition([]byte(key), catalog.CoordinatorPartitions(st))
 }
 
 // create makes the stream unless it is there.
@@ -190,17 +217,21 @@ func (j *Journal) Create(ctx context.Context) error {
 	return err
 }
 
-// Lead returns this node's lead of a key's partition. Errors: NotPrimary (ReasonMoved), Unavailable (ReasonLoading).
-func (j *Journal) Lead(key string) (*Lead, error) {
+// Lead returns this node's lead of the partition that has a key of a kind. Errors: NotPrimary (ReasonMoved), Unavailable (ReasonLoading).
+func (j *Journal) Lead(kind byte, key string) (*Lead, error) {
 	st := j.cfg.State()
 	if len(st.GetPartitions()) == 0 {
 		return nil, moved()
 	}
-	return j.current(st.Partitions[partitionOf(st, key)])
+	l, err := j.current(kind, st.Partitions[partitionOf(st, key)])
+	if err == nil && ring.Partition([]byte(key), l.width) != l.id { // the cluster has grown since st
+		return nil, moved()
+	}
+	return l, err
 }
 
 // LeadsOf returns this node's leads of all the given partitions, or none if the journal's stream does not exist. Its errors are those of Lead.
-func (j *Journal) LeadsOf(parts []ids.PartitionID) (leads []*Lead, _ error) {
+func (j *Journal) LeadsOf(kind byte, parts []ids.PartitionID) (leads []*Lead, _ error) {
 	st := j.cfg.State()
 	if j.streamOf(st) == 0 {
 		return nil, nil
@@ -209,7 +240,7 @@ func (j *Journal) LeadsOf(parts []ids.PartitionID) (leads []*Lead, _ error) {
 		if int(p) >= len(st.Partitions) {
 			return nil, moved()
 		}
-		l, err := j.current(st.Partitions[p])
+		l, err := j.current(kind, st.Partitions[p])
 		if err != nil {
 			return nil, err
 		}
@@ -218,8 +249,8 @@ func (j *Journal) LeadsOf(parts []ids.PartitionID) (leads []*Lead, _ error) {
 	return leads, nil
 }
 
-func (j *Journal) current(p *internalv1.PartitionConfig) (*Lead, error) {
-	l, err := j.At(ids.PartitionID(p.Id))
+func (j *Journal) current(kind byte, p *internalv1.PartitionConfig) (*Lead, error) {
+	l, err := j.At(kind, ids.PartitionID(p.Id))
 	if err == nil && l.outdated(p) { // follow has not seen this state yet
 		return nil, moved()
 	}
@@ -227,29 +258,26 @@ func (j *Journal) current(p *internalv1.PartitionConfig) (*Lead, error) {
 }
 
 // At returns this node's lead of a partition; errors as of Lead.
-func (j *Journal) At(p ids.PartitionID) (*Lead, error) {
+func (j *Journal) At(kind byte, p ids.PartitionID) (*Lead, error) {
 	j.mu.Lock()
 	l := j.leads[p]
 	j.mu.Unlock()
-	if l == nil {
+	switch {
+	case l == nil || l.ctx.Err() != nil:
 		return nil, moved()
-	}
-	switch l.phase.Load() {
-	case phaseLoading:
+	case !l.sections[kind].ready.Load():
 		return nil, fault.New(fault.Unavailable, "partition %d: the coordinator is loading its state; retry", p).WithReason(ReasonLoading).WithRetryAfter(20 * time.Millisecond)
-	case phaseLost:
-		return nil, moved()
 	}
 	return l, nil
 }
 
-// Leads returns the leads that are loaded, in no order.
-func (j *Journal) Leads() []*Lead {
+// Leads returns the leads that have loaded the state of a kind, in no order.
+func (j *Journal) Leads(kind byte) []*Lead {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	var out []*Lead
 	for _, l := range j.leads {
-		if l.phase.Load() == phaseReady {
+		if l.ctx.Err() == nil && l.sections[kind].ready.Load() {
 			out = append(out, l)
 		}
 	}

@@ -176,7 +176,7 @@ func (f *fakeCluster) journal(t *testing.T, name string, snapshot int64) *Journa
 func await(t *testing.T, j *Journal) (l *Lead) {
 	t.Helper()
 	poll.Often.Require(t, func() (err error) {
-		l, err = j.Lead("k")
+		l, err = j.Lead('x', "k")
 		if r := fault.ReasonOf(err); err != nil && r != ReasonLoading && r != ReasonMoved {
 			t.Fatal(err)
 		}
@@ -273,7 +273,7 @@ func TestMissedFailover(t *testing.T) {
 	if err := write(old, "x2", "lost"); fault.ReasonOf(err) != ReasonMoved {
 		t.Fatalf("an append behind another coordinator's: %v", err)
 	}
-	poll.Until(t, "another lead", func() bool { l, err := a.Lead("k"); return err == nil && l != old })
+	poll.Until(t, "another lead", func() bool { l, err := a.Lead('x', "k"); return err == nil && l != old })
 	if got := await(t, a).State('x').(*table); got.of["x1"] != "old" || got.of["x2"] != "lost" {
 		t.Errorf("the state that was read again: %v", got.of)
 	}
@@ -288,11 +288,11 @@ func TestEpochOfLead(t *testing.T) {
 	if _, _, err := a.Partition(t.Context(), "k"); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, "a lead begins", func() bool { _, err := a.Lead("k"); return fault.ReasonOf(err) == ReasonLoading })
+	poll.Until(t, "a lead begins", func() bool { _, err := a.Lead('x', "k"); return fault.ReasonOf(err) == ReasonLoading })
 	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since, f.looks = 39, 39, 0 })
 	first := await(t, a)
-	if first.Epoch() != 39 {
-		t.Errorf("after a start the lead has epoch %d", first.Epoch())
+	if first.Epoch('x') != 39 {
+		t.Errorf("after a start the lead has epoch %d", first.Epoch('x'))
 	}
 	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch = 40 }) // other replicas, the same primary
 	if err := write(first, "x1", "kept"); err != nil {
@@ -302,10 +302,10 @@ func TestEpochOfLead(t *testing.T) {
 	if err := write(first, "x2", "lost"); fault.ReasonOf(err) != ReasonMoved {
 		t.Fatalf("an append after another one may have led: %v", err)
 	}
-	poll.Until(t, "a lead of the new epoch", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 42 })
+	poll.Until(t, "a lead of the new epoch", func() bool { l, err := a.Lead('x', "k"); return err == nil && l.Epoch('x') == 42 })
 	// A coordinator whose markers are rejected writes nothing, so it must notice without a write.
 	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since = 44, 44 })
-	poll.Until(t, "a lead after the second gap", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 44 })
+	poll.Until(t, "a lead after the second gap", func() bool { l, err := a.Lead('x', "k"); return err == nil && l.Epoch('x') == 44 })
 }
 
 // TestEmptyLog loads a log from which a snapshot without entries has removed every record.
@@ -351,7 +351,7 @@ func TestTruncatedAt(t *testing.T) {
 		}
 		poll.Until(t, "the snapshot", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.trims > 0 || c.most == 0 })
 		f.lead("b")
-		if got := await(t, b).TruncatedAt(); got < c.least || got > c.most {
+		if got := await(t, b).TruncatedAt('x'); got < c.least || got > c.most {
 			t.Errorf("%s: got tick %d, want %d to %d", c.name, got, c.least, c.most)
 		}
 	}

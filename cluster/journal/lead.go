@@ -19,15 +19,19 @@ const (
 
 // Lead is this node's time as the primary of a partition, from when its log was read until another node takes over.
 type Lead struct {
-	j      *Journal
-	id     ids.PartitionID
-	stream ids.StreamID
-	epoch  ids.Epoch
-	ctx    context.Context
-	stop   context.CancelFunc
-	phase  atomic.Int32
-	states map[byte]State
-	alive  atomic.Int64 // bytes of log.alive
+	j        *Journal
+	id       ids.PartitionID
+	stream   ids.StreamID
+	counts   []int  // the partition counts that the cluster has had, up to width
+	width    int    // the number of partitions to which names are hashed
+	since    uint64 // see Since
+	epoch    ids.Epoch
+	ctx      context.Context
+	stop     context.CancelFunc
+	finished chan struct{} // closed when it will write no more
+	sections map[byte]*section
+	splits   sync.WaitGroup
+	alive    atomic.Int64 // bytes of log.alive
 
 	truncated ids.Tick      // see TruncatedAt
 	followed  atomic.Uint64 // the partition's epoch in the last cluster state that the journal has seen
@@ -41,40 +45,45 @@ type Lead struct {
 	log log // only for run
 }
 
-const (
-	phaseLoading = iota
-	phaseReady
-	phaseLost
-)
-
 // request is one Append that waits.
 type request struct {
 	entries []Entry
 	bytes   int64
+	seen    ids.Tick // the entries get no lower tick
 	done    func(error)
 	refused error // it isn't appended: only answered, in its turn
 }
 
-func newLead(ctx context.Context, j *Journal, p ids.PartitionID, stream ids.StreamID) *Lead {
-	l := &Lead{j: j, id: p, stream: stream, states: map[byte]State{}, wake: make(chan struct{}, 1)}
+func newLead(ctx context.Context, j *Journal, p ids.PartitionID, stream ids.StreamID, counts []int, width int) *Lead {
+	l := &Lead{
+		j: j, id: p, stream: stream, counts: slices.DeleteFunc(counts, func(n int) bool { return n > width }), width: width,
+		sections: map[byte]*section{}, wake: make(chan struct{}, 1), finished: make(chan struct{}),
+	}
 	l.ctx, l.stop = context.WithCancel(ctx)
 	l.log.lead, l.log.alive = l, map[string][]byte{}
 	for _, k := range j.cfg.Kinds {
-		l.states[k.Prefix] = k.Open(l)
+		l.sections[k.Prefix] = &section{lead: l, kind: k, state: k.Open(l), adoptions: make(chan adoption), adopted: make(chan struct{})}
 	}
 	return l
 }
 
+// Since returns the index of the cluster state with which the lead began.
+func (l *Lead) Since() uint64 { return l.since }
+
 // Partition is the partition that is led.
 func (l *Lead) Partition() ids.PartitionID { return l.id }
 
-// Epoch is the partition's as its log was read, and known from State.Loaded on: no earlier lead had a higher one. The state of the cluster by which the lead
-// began won't do, as a node that starts goes through old ones.
-func (l *Lead) Epoch() ids.Epoch { return l.epoch }
+// Epoch is known from State.Loaded on, and no earlier coordinator of a kind's keys had a higher one. It counts from the partition's epoch when its
+// log was read. The cluster state with which the lead began would not do, because a node that starts goes through old ones.
+func (l *Lead) Epoch(kind byte) ids.Epoch {
+	return ids.Epoch(l.sections[kind].inherited.GetEpoch()) + l.epoch
+}
 
-// TruncatedAt returns a tick that is not below that of any entry that a snapshot had removed when the log was read, or 0 if there was none.
-// It is known from State.Loaded on.
-func (l *Lead) TruncatedAt() ids.Tick { return l.truncated }
+// TruncatedAt returns a tick that is not below that of any entry of a kind that a snapshot had removed when the log was read, or that
+// another partition has not handed over. It is 0 if there is none, and is known from State.Loaded on.
+func (l *Lead) TruncatedAt(kind byte) ids.Tick {
+	return max(l.truncated, ids.Tick(l.sections[kind].inherited.GetTick()))
+}
 
 // outdated reports whether another node leads the partition, or may have led it in an epoch that the journal has not seen. The lead would lack
 // that node's entries, and partitions would reject its markers.
@@ -83,7 +92,7 @@ func (l *Lead) outdated(p *internalv1.PartitionConfig) bool {
 }
 
 // State returns the state of a kind of coordinator, as its Kind.Open made it.
-func (l *Lead) State(prefix byte) State { return l.states[prefix] }
+func (l *Lead) State(prefix byte) State { return l.sections[prefix].state }
 
 // Done is closed when the lead is over.
 func (l *Lead) Done() <-chan struct{} { return l.ctx.Done() }
@@ -94,9 +103,12 @@ func (l *Lead) Done() <-chan struct{} { return l.ctx.Done() }
 // done gets NotPrimary (ReasonMoved) when the lead ended before it was known whether they are there: the next coordinator finds them or not.
 // Exhausted and TooLarge say that they aren't.
 func (l *Lead) Append(entries []Entry, done func(error)) {
-	r := &request{entries: entries, done: done}
+	l.enqueue(&request{entries: entries, done: done})
+}
+
+func (l *Lead) enqueue(r *request) {
 	grows := false
-	for _, e := range entries {
+	for _, e := range r.entries {
 		r.bytes += int64(len(e.Key) + len(e.Value))
 		grows = grows || len(e.Value) > 0
 	}
@@ -104,7 +116,7 @@ func (l *Lead) Append(entries []Entry, done func(error)) {
 	defer l.mu.Unlock()
 	switch {
 	case l.over:
-		go done(moved())
+		go r.done(moved())
 		return
 	case l.queued+r.bytes > maxQueued && l.queued > 0:
 		r.refused = fault.New(fault.Exhausted, "partition %d: %d bytes of coordinator state are waiting to be written; retry", l.id, l.queued).WithRetryAfter(100 * time.Millisecond)
@@ -132,10 +144,9 @@ func (l *Lead) run() {
 	if !l.log.load() {
 		return
 	}
-	for _, s := range l.states {
-		s.Loaded()
+	for _, s := range l.sections {
+		s.start()
 	}
-	l.phase.CompareAndSwap(phaseLoading, phaseReady)
 	for {
 		requests := l.take()
 		if requests == nil && !l.log.snapshot.begun {
@@ -156,15 +167,16 @@ func (l *Lead) run() {
 // end tells everybody that the lead is over, and lets the journal begin another one if this node still leads.
 func (l *Lead) end() {
 	l.stop()
-	l.phase.Store(phaseLost)
 	l.mu.Lock()
 	rest := l.queue
 	l.queue, l.queued, l.over = nil, 0, true
 	l.mu.Unlock()
 	answer(rest, moved())
-	for _, s := range l.states {
-		s.Lost()
+	l.splits.Wait()
+	for _, s := range l.sections {
+		s.state.Lost()
 	}
+	close(l.finished)
 	l.j.ended(l)
 }
 

@@ -3,6 +3,7 @@ package journal
 import (
 	"bytes"
 	"cmp"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -16,7 +17,9 @@ import (
 // log is the journal's log in one partition as its lead writes it, and what is alive of it.
 type log struct {
 	lead  *Lead
+	mu    sync.Mutex // held to change alive and last, and by other goroutines to read them
 	alive map[string][]byte
+	last  ids.Tick   // of the last batch
 	next  ids.Offset // where the log goes on; nobody else appends
 	bytes int64      // of the log
 	first ids.Tick   // of the first batch that load has read
@@ -62,12 +65,13 @@ func (g *log) read(b *logformat.Batch) (more bool, err error) {
 	for it := formats.NewIter(raw); it.Next(); {
 		key, _ := it.Key()
 		e := Entry{key, it.Value()}
-		if s := g.lead.states[firstByte(key)]; s != nil {
-			s.Apply(e)
+		if s := g.lead.sections[firstByte(key)]; s != nil {
+			s.apply(e)
 		}
 		g.keep(e) // also what this version doesn't know: a later one may
 	}
 	g.next, g.first = b.BaseOffset+ids.Offset(b.Count), cmp.Or(g.first, b.Tick)
+	g.noteTick(b.Tick)
 	return g.lead.ctx.Err() == nil, nil
 }
 
@@ -80,6 +84,28 @@ func firstByte(key []byte) byte {
 
 // keep notes what an entry makes of its key.
 func (g *log) keep(e Entry) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.set(e)
+	if s := g.lead.sectionOfScope(e.Key); s != nil {
+		s.dropHandedOver(g)
+	}
+}
+
+func (g *log) noteTick(tick ids.Tick) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.last = max(g.last, tick)
+}
+
+func (g *log) lastTick() ids.Tick {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.last
+}
+
+// set changes the value of a key. Called with mu held.
+func (g *log) set(e Entry) {
 	old, there := g.alive[string(e.Key)]
 	size := int64(0)
 	if there {
@@ -99,13 +125,15 @@ func (g *log) keep(e Entry) {
 func (g *log) append(requests []*request) bool {
 	var b formats.BatchBuilder
 	part := g.addSnapshot(&b) // first: what a request changes must come behind what was
+	var seen ids.Tick
 	for _, r := range requests {
+		seen = max(seen, r.seen)
 		for _, e := range r.entries {
 			b.Add(e.Key, true, e.Value)
 		}
 	}
 	if b.Count() > 0 {
-		base, err := g.write(&b)
+		base, err := g.write(&b, seen)
 		switch {
 		case err != nil && fault.KindOf(err) == fault.NotPrimary:
 			return false
@@ -126,16 +154,17 @@ func (g *log) append(requests []*request) bool {
 }
 
 // write appends a batch until it is committed, or is refused for what it is. NotPrimary: the lead is over.
-func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
+func (g *log) write(b *formats.BatchBuilder, seen ids.Tick) (ids.Offset, error) {
 	l, batch := g.lead, b.Batch(0)
 	type outcome struct {
-		at  ids.Offset
-		err error
+		at   ids.Offset
+		tick ids.Tick
+		err  error
 	}
 	for began, warned, tries := time.Now(), false, 1; ; tries++ {
 		ch := make(chan outcome, 1)
-		l.j.cfg.Logs.Append(partition.AppendRequest{Partition: l.id, Stream: l.stream, Batch: batch, Urgent: l.j.cfg.Urgent}, func(r replica.AppendResult, err error) {
-			ch <- outcome{r.BaseOffset, err}
+		l.j.cfg.Logs.Append(partition.AppendRequest{Partition: l.id, Stream: l.stream, Batch: batch, SeenTick: seen, Urgent: l.j.cfg.Urgent}, func(r replica.AppendResult, err error) {
+			ch <- outcome{r.BaseOffset, r.Tick, err}
 		})
 		var o outcome
 		select {
@@ -158,6 +187,7 @@ func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
 			if end, err := l.j.cfg.Logs.End(l.id, l.stream); err == nil && end.LeaderSince > l.epoch {
 				return 0, moved()
 			}
+			g.noteTick(o.tick)
 			return o.at, nil
 		}
 		if !warned && time.Since(began) > 5*time.Second {

@@ -209,8 +209,8 @@ func (ca *configAdmin) fixedSettings(all *topics) (out []setting) {
 	millis := func(d time.Duration, doc, name string) { count(int(d.Milliseconds()), doc, name) }
 	count(all.replicas(), "The number of replicas of every partition.", "default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor")
 	count(all.replicas()/2+1, "The minimum number of in-sync replicas during a planned change.", "transaction.state.log.min.isr")
-	count(int(all.state.PartitionCount), "The number of the cluster's partitions.", "num.partitions")
-	count(catalog.OriginalPartitions(all.state), "The number of partitions with which the cluster was created.", "offsets.topic.num.partitions", "transaction.state.log.num.partitions")
+	count(catalog.DefaultWidth(all.state), "The default number of partitions of a topic.", "num.partitions")
+	count(catalog.CoordinatorPartitions(all.state), "The number of the cluster's partitions.", "offsets.topic.num.partitions", "transaction.state.log.num.partitions")
 	count(int(catalog.DefaultRetention/time.Hour.Microseconds()), "The default retention of a topic.", "log.retention.hours")
 	count(maxOffsetMetadata, "The size limit of the metadata of a committed offset.", "offset.metadata.max.bytes")
 	count(fetch.MaxResponseBytes, "The size limit of a Fetch response. A single batch may exceed it.", "fetch.max.bytes")

@@ -80,15 +80,20 @@ type consumerGroup struct {
 
 // journalKind returns the kind with which the journal opens a groupLead.
 func (gc *groupCoordinator) journalKind() journal.Kind {
-	return journal.Kind{Prefix: groupPrefix, Open: func(l *journal.Lead) journal.State {
+	return journal.Kind{Prefix: groupPrefix, NameOf: groupOfKey, Open: func(l *journal.Lead) journal.State {
 		return &groupLead{coord: gc, lead: l, groups: map[string]*consumerGroup{}}
 	}}
+}
+
+func groupOfKey(key []byte) string {
+	_, name, _, _, _ := parseGroupKey(key)
+	return name
 }
 
 // leads returns the groupLead of each journal partition that this node leads.
 func (gc *groupCoordinator) leads() []*groupLead {
 	var out []*groupLead
-	for _, l := range gc.journal.Leads() {
+	for _, l := range gc.journal.Leads(groupPrefix) {
 		out = append(out, l.State(groupPrefix).(*groupLead))
 	}
 	return out
@@ -199,7 +204,7 @@ func (gc *groupCoordinator) enterGroup(ctx context.Context, name string, create,
 	if uses && !mayUse(is, name) {
 		return kerr.GroupAuthorizationFailed
 	}
-	lead, err := gc.journal.Lead(name)
+	lead, err := gc.journal.Lead(groupPrefix, name)
 	if err != nil {
 		return coordinatorError(err)
 	}

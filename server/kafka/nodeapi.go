@@ -52,7 +52,7 @@ func (s *Server) PauseTransactions(ctx context.Context) (resume func() error, er
 // AwaitMarkers waits until the transactions that the coordinators of some partitions have committed so far have their markers in all logs. EndTxn
 // is acknowledged before that. It returns a retryable error unless this node is the coordinator of all those partitions.
 func (s *Server) AwaitMarkers(ctx context.Context, parts []ids.PartitionID) error {
-	leads, err := s.parts.transactions.journal.LeadsOf(parts)
+	leads, err := s.parts.transactions.journal.LeadsOf(transactionPrefix, parts)
 	for _, l := range leads {
 		if err := l.State(transactionPrefix).(*transactionLead).awaitMarkers(ctx); err != nil {
 			return err

@@ -6,11 +6,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/ring"
 )
 
 // Lag monitors read the groups' commits from __consumer_offsets. That topic has no log of its own: it is the coordinators' journal, whose entries
@@ -27,7 +29,8 @@ const (
 func (t *topics) addOffsetsTopic(journal *topic) {
 	p := *journal
 	p.name, p.id, p.groupOffsets = internaltable.ConsumerOffsets, TopicID(t.state, journal.def.Stream.Id|1<<63), true
-	p.origin = p.id
+	p.origin, p.partitions = p.id, catalog.CoordinatorPartitions(t.state)
+	p.layout = ring.Topic{Partitions: p.partitions, Cluster: p.partitions}
 	p.def = &internalv1.StreamDef{Stream: journal.def.Stream, Internal: true, Configs: map[string]string{"cleanup.policy": "compact"}}
 	t.byName[p.name], t.byID[p.id] = &p, &p
 }

@@ -228,7 +228,7 @@ func (pt *participant) txnOffsetCommit(ctx context.Context, c *client, req *kmsg
 	if !mayUse(c.is.Identity, req.Group) {
 		return fail(kerr.GroupAuthorizationFailed.Code)
 	}
-	lead, err := pt.journal.Lead(req.Group)
+	lead, err := pt.journal.Lead(groupPrefix, req.Group)
 	if err != nil {
 		return fail(coordinatorError(err).Code)
 	}

@@ -52,8 +52,8 @@ func (pt *participant) endHere(ctx context.Context, req *internalv1.EndTransacti
 	})
 	for _, g := range req.Groups {
 		go func() {
-			lead, err := pt.journal.Lead(g)
-			if err == nil && old(lead.Partition()) {
+			lead, err := pt.journal.Lead(groupPrefix, g)
+			if err == nil && (old(lead.Partition()) || lead.Since() > req.State) { // the group may have come from another partition
 				err = errOld
 			}
 			// Whoever was let in before has written its offsets when this holds the member.

@@ -14,6 +14,11 @@ type transactionService struct {
 	participant *participant
 }
 
+// Adopt implements internalv1.TransactionsServer.
+func (t transactionService) Adopt(ctx context.Context, req *internalv1.AdoptRequest) (*internalv1.AdoptResponse, error) {
+	return t.coordinator.journal.Adopt(ctx, req)
+}
+
 // JoinTransaction implements internalv1.TransactionsServer.
 func (t transactionService) JoinTransaction(ctx context.Context, req *internalv1.JoinTransactionRequest) (*internalv1.JoinTransactionResponse, error) {
 	return t.coordinator.joinHere(ctx, req), nil

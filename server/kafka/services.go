@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/cluster/journal"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/consumers"
 	"github.com/millrace/millrace/server/kafka/fetch"
 	"github.com/millrace/millrace/server/kafka/group"
@@ -51,7 +52,8 @@ func newServices(ctx context.Context, d Deps, view *clusterView, log *clientLog,
 	// The journal opens the coordinators' state, and they find that state in the journal, so they receive it afterwards.
 	s.journal = journal.New(journal.Config{
 		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.NextState, Propose: proposer.proposeOwn, Log: d.Log,
-		Kinds:         []journal.Kind{s.transactions.journalKind(), s.groups.journalKind()},
+		Kinds: []journal.Kind{s.transactions.journalKind(), s.groups.journalKind()},
+		Peers: d.Peers, AdoptMethod: internalv1.Transactions_Adopt_FullMethodName,
 		SnapshotBytes: d.JournalBytes,
 		Urgent:        true, // ticks may wait for the decision of a transaction
 	})

@@ -75,7 +75,7 @@ type transactionLead struct {
 
 // journalKind returns the kind with which the journal opens a transactionLead.
 func (tc *transactionCoordinator) journalKind() journal.Kind {
-	return journal.Kind{Prefix: transactionPrefix, Open: func(l *journal.Lead) journal.State {
+	return journal.Kind{Prefix: transactionPrefix, NameOf: func(key []byte) string { return string(key[1:]) }, Unfinished: isDecided, Open: func(l *journal.Lead) journal.State {
 		return &transactionLead{
 			coord: tc, lead: l, ids: txn.New(), firstTurn: tc.turns.Load(), changed: make(chan struct{}),
 			conns: map[string]transactionConns{}, ends: map[uint64]*txn.Transaction{}, commits: map[string]uint64{},
@@ -83,9 +83,16 @@ func (tc *transactionCoordinator) journalKind() journal.Kind {
 	}}
 }
 
+// isDecided reports whether an entry has a transaction whose participants may not know its outcome. They would ask the partition that has
+// prepared them, so it cannot move yet.
+func isDecided(e journal.Entry) bool {
+	t := &internalv1.Transaction{}
+	return proto.Unmarshal(e.Value, t) == nil && txn.Decided(t)
+}
+
 // leadOf returns the transactionLead of a transactional ID. Its errors are those of Journal.Lead.
 func (tc *transactionCoordinator) leadOf(id string) (*transactionLead, error) {
-	l, err := tc.journal.Lead(id)
+	l, err := tc.journal.Lead(transactionPrefix, id)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +102,7 @@ func (tc *transactionCoordinator) leadOf(id string) (*transactionLead, error) {
 // leads returns the transactionLead of each journal partition that this node leads.
 func (tc *transactionCoordinator) leads() []*transactionLead {
 	var out []*transactionLead
-	for _, l := range tc.journal.Leads() {
+	for _, l := range tc.journal.Leads(transactionPrefix) {
 		out = append(out, l.State(transactionPrefix).(*transactionLead))
 	}
 	return out

@@ -120,14 +120,14 @@ func (l *transactionLead) noteEnd(id string, t *txn.Transaction) {
 // endOf is what those who took part in a decided transaction are told.
 func (l *transactionLead) endOf(t *txn.Transaction) *internalv1.EndTransactionRequest {
 	return &internalv1.EndTransactionRequest{
-		Marker: t.Marker, Number: t.Number, Commit: txn.Commits(t), CoordinatorEpoch: uint64(l.lead.Epoch()), Partitions: t.Partitions, Groups: t.Groups, At: t.At,
+		Marker: t.Marker, Number: t.Number, Commit: txn.Commits(t), CoordinatorEpoch: uint64(l.lead.Epoch(transactionPrefix)), Partitions: t.Partitions, Groups: t.Groups, At: t.At,
 	}
 }
 
 // resolveHere reports the outcome of a transaction for which a partition was prepared. An unknown one was abandoned or has ended: this coordinator has read
 // every stored state, so no other can have decided it.
 func (tc *transactionCoordinator) resolveHere(req *internalv1.ResolveEndRequest) (*internalv1.ResolveEndResponse, error) {
-	at, err := tc.journal.At(endCoordinator(req.Prepared))
+	at, err := tc.journal.At(transactionPrefix, endCoordinator(req.Prepared))
 	if err != nil {
 		return nil, err
 	}
