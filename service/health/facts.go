@@ -25,6 +25,7 @@ type Facts struct {
 	Differences  []Difference
 	Streams      []Stream
 	Loads        []Load
+	Workloads    []Workload // the busy ones that could have more partitions
 	Suspended    []Suspended
 	Paused       []Paused
 	Holds        []Hold
@@ -69,6 +70,8 @@ type Node struct {
 	Slow   bool          // others lead its partitions, as it takes far longer for everything
 
 	Primaries   int       // the partitions that it leads
+	Cores       float64   // that it uses
+	Processors  int       // that it may use; 0: not known
 	Maintenance time.Time // when its maintenance ends; zero: it is not in maintenance
 
 	Lossy   bool   // its links lose packets

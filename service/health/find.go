@@ -54,7 +54,8 @@ type Problem struct {
 	Text     string // what is wrong, in a sentence without a full stop
 	Advice   string // what to do
 
-	key *hotKey // see Reveal
+	key      *hotKey // see Reveal
+	widening string  // see Widening
 }
 
 // Find returns what isn't well, the worst first; each name and object once.
@@ -89,7 +90,8 @@ func Find(f Facts) []Problem {
 	}
 	out = append(out, redundancy(f)...)
 	out = append(out, archiveProblems(f)...)
-	out = append(out, skews(f.Loads)...)
+	skewed := skews(f.Loads)
+	out = append(append(out, skewed...), saturations(f, skewed)...)
 	out = append(out, suspendedRetention(f.Suspended)...)
 	out = append(out, pauseProblems(f)...)
 	out = append(out, viewCopyProblems(f)...)

@@ -64,7 +64,7 @@ type hotKey struct {
 
 // WithoutKey returns the problem as it may be stored.
 func (p Problem) WithoutKey() Problem {
-	p.key = nil
+	p.key, p.widening = nil, ""
 	return p
 }
 

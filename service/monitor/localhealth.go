@@ -20,6 +20,7 @@ func (mon *Monitor) LocalHealth(req *internalv1.HealthRequest) (*internalv1.Heal
 	out.LargestView = mon.Governor.LargestView()
 	out.Scrub = mon.Scrubs.Status(c)
 	out.Loads = mon.loads.window()
+	mon.addCPUUse(out)
 	if c.State.Archive != nil {
 		out.Tiering = mon.Logs.Tiering().Status()
 		out.Tiering.DeletionError = mon.Archive.DeletionError()

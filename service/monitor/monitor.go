@@ -63,9 +63,15 @@ type Archive interface {
 	DeletionError() string
 }
 
+// Governor reports what the views on this node use.
+type Governor interface {
+	LargestView() uint64
+	LocalUsage() *internalv1.UsageResponse
+}
+
 // Deps is what a Monitor observes.
 type Deps struct {
-	Governor interface{ LargestView() uint64 }
+	Governor Governor
 
 	Self             ids.NodeID
 	Applied          *catalogcache.Applied

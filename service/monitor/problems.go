@@ -123,7 +123,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	f.Views = mon.viewFacts(ctx, c, answers)
 	f.ViewCopies, f.Differences = viewCopyFacts(c, overview), mon.Verifier.Differences()
 	addPauseFacts(&f, c)
-	f.Loads = loadFacts(c, answers, f.Views)
+	f.Loads, f.Workloads = loadFacts(c, answers, f.Views), workloadFacts(c, answers, f.Views)
 	f.Connectors = connectorFacts(c, answers, mon.Logs.Time())
 	return f
 }
@@ -171,7 +171,7 @@ func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers 
 		if answers != nil && answers[i] != nil {
 			h := answers[i]
 			node.DiskFree, node.DiskReserve, node.DiskShort = h.DiskFreeBytes, h.DiskReserveBytes, h.DiskShort
-			node.Key = h.EncryptionKey
+			node.Key, node.Cores, node.Processors = h.EncryptionKey, float64(h.Cores), int(h.Processors)
 			node.LargestView = c.NameOf(h.LargestView)
 			node.Exposed, node.RequiresTLS = len(h.Exposed) > 0, h.Tls.GetRequired()
 			if t := h.Tls; t != nil {

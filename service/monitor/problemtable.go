@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -45,6 +46,7 @@ func rowOfProblem(f health.Problem, deleted bool) problemRow {
 // problemWriter updates the table while this node is the leader.
 type problemWriter struct {
 	mon     *Monitor
+	found   chan []health.Problem        // for widenSaturated, which misses the lists that come while it works
 	stored  map[[2]string]health.Problem // the table's rows by problem and object; nil until they are read
 	refused string                       // the last logged reason why the table or the alert cannot be created
 }
@@ -53,9 +55,13 @@ func (p *problemWriter) table() systable.Table[problemRow] {
 	return systable.Of[problemRow](p.mon.Tables, internaltable.Problems)
 }
 
-// RunProblemTable keeps the table up to date while this node leads, until ctx ends.
+// RunProblemTable keeps the table up to date and widens saturated objects while this node leads, until ctx ends.
 func (mon *Monitor) RunProblemTable(ctx context.Context) error {
-	p := &problemWriter{mon: mon}
+	p := &problemWriter{mon: mon, found: make(chan []health.Problem)}
+	var widening sync.WaitGroup
+	widening.Go(func() { mon.widenSaturated(ctx, p.found) })
+	defer widening.Wait()
+	defer close(p.found)
 	t := mon.Chores.Every(problemsEvery)
 	defer t.Stop()
 	led := false // at the previous check
@@ -88,6 +94,10 @@ func (p *problemWriter) update(ctx context.Context) error {
 	found, err := p.mon.Problems(ctx)
 	if err != nil {
 		return err
+	}
+	select {
+	case p.found <- found:
+	default:
 	}
 	if p.stored == nil {
 		if err := p.read(ctx); err != nil {
