@@ -7,16 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Segments returns how many TCP segments with data a connection has sent, and how many of them were lost. The counts wrap around. ok is false if the
-// connection is closed, or is not a socket.
-func Segments(c net.Conn) (sent, lost uint32, ok bool) {
-	for {
-		wrapper, wraps := c.(interface{ NetConn() net.Conn })
-		if !wraps {
-			break
-		}
-		c = wrapper.NetConn()
-	}
+func socketSegments(c net.Conn) (sent, lost uint32, ok bool) {
 	socket, ok := c.(syscall.Conn)
 	if !ok {
 		return 0, 0, false

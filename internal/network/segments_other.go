@@ -4,5 +4,5 @@ package network
 
 import "net"
 
-// Segments is available only on Linux.
-func Segments(net.Conn) (sent, lost uint32, ok bool) { return 0, 0, false }
+// socketSegments is available only on Linux.
+func socketSegments(net.Conn) (sent, lost uint32, ok bool) { return 0, 0, false }

@@ -33,7 +33,7 @@ const (
 )
 
 // clientIP is the address of the machine on which all clients run. No fault cuts it off, so clients also reach isolated nodes.
-const clientIP = "192.0.2.100"
+const clientIP = "192.0.2.250"
 
 // member is one machine of the cluster.
 type member struct {
@@ -164,8 +164,12 @@ func (w *world) start(m *member) *process {
 	if cfg.ReplaceAfter = replaceAfter; w.settings.flag("zones") {
 		cfg.Zone = m.zone()
 	}
+	if w.settings.flag("weights") && !m.previous.Load() {
+		cfg.Weight = float64(1 + m.number%2)
+	}
 	cfg.Env, cfg.Encryption = node.Env{Network: p.network, FS: m.disk, PreviousRelease: m.previous.Load()}, w.masterKey()
-	if m.number%2 == 1 { // the other machines pass all rows through their memtables
+	measures := w.settings.number("views") > 0
+	if m.number%2 == 1 && !measures { // the other machines pass all rows through their memtables
 		cfg.Env.IngestBytes = 1
 	}
 	cfg.Connectors = connect.Connectors{w.external.connector(&p.killed)}
@@ -175,7 +179,9 @@ func (w *world) start(m *member) *process {
 	if rows := w.settings.number("seal"); rows > 0 {
 		cfg.ColumnFileRows, cfg.JoinFilterRows, cfg.SpreadRows = rows, 0, 2
 	}
-	cfg.Join, cfg.VerifyCPU, cfg.VerifyInterval = m.joins, 100, verifyInterval
+	if cfg.Join = m.joins; !measures {
+		cfg.VerifyCPU, cfg.VerifyInterval = 100, verifyInterval
+	}
 	if m.number == 1 { // the product tolerates one wrong clock
 		cfg.Env.WallOffset = w.settings.duration("skew")
 	}

@@ -13,7 +13,7 @@ import (
 var faultArguments = []string{"fault", "after", "victim", "for", "damage", "file"}
 
 var (
-	machineFaults   = []string{"kill", "kill", "power", "power", "stop", "isolate", "cut", "reset"}
+	machineFaults   = []string{"kill", "kill", "power", "power", "stop", "isolate", "cut", "loss", "reset"}
 	statementFaults = []string{"cancel", "timeout", "cancel-statement", "cancel-job"}
 )
 
@@ -136,6 +136,9 @@ func (w *world) strike(s Step) {
 		}
 		cut(true)
 		heal = func() { cut(false) }
+	case "loss":
+		w.network.Lose(m.ip, 0.1)
+		heal = func() { w.network.Lose(m.ip, 0) }
 	case "reset":
 		w.network.Reset(m.ip)
 		m.faulty.Store(false)

@@ -43,6 +43,12 @@ func Generate(seed uint64) Workload {
 	var w Workload
 	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d seal=%d encrypt=%v zones=%v",
 		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20), 1<<(seed%5), seed%3 == 0, zones))
+	if seed%3 == 1 {
+		w.Cluster.Args["partitions"], w.Cluster.Args["narrow"] = oneOf(g, "2", "3", "4"), "true"
+	}
+	if seed%11 < 2 {
+		w.Cluster.Args["weights"] = "true"
+	}
 	if seed%4 == 2 {
 		w.Cluster.Args["previous"], g.outdated = "true", g.Perm(g.nodes)
 	}

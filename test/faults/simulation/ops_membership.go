@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/node"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
@@ -24,6 +25,7 @@ var membershipOperations = []operation{
 	{name: "lose-node", weight: 1, run: loseNode, draw: drawMachine},
 	{name: "lose-zone", weight: 1, run: loseZone, draw: drawMachine},
 	{name: "maintain", weight: 1, run: maintain, draw: drawMachine},
+	{name: "fill-disk", weight: 1, run: fillDisk, draw: drawMachine},
 }
 
 // maxMachines bounds a cluster, because each node costs CPU time at every tick.
@@ -138,23 +140,48 @@ func maintain(w *world, s Step) {
 			return err
 		})
 	}
-	replicas := func() (n uint32) {
-		w.operate("availability", "status", func(ctx context.Context, cluster administration) error {
-			status, err := cluster.Describe(ctx)
-			n = client.FindNode(status, id).GetReplicas()
-			return err
-		})
-		return n
-	}
 	announce(time.Hour)
-	before := replicas()
+	before := w.replicasOf(id)
 	w.awayFor(s, []*member{m}, func() {
 		time.Sleep(replaceAfter + 10*time.Second)
-		if now := replicas(); now != before {
+		if now := w.replicasOf(id); now != before {
 			w.fail("redundancy", "%s had %d replicas before its maintenance, and has %d", m.name(), before, now)
 		}
 	})
 	announce(0)
+}
+
+func (w *world) replicasOf(id string) (n uint32) {
+	w.operate("availability", "status", func(ctx context.Context, cluster administration) error {
+		status, err := cluster.Describe(ctx)
+		n = client.FindNode(status, id).GetReplicas()
+		return err
+	})
+	return n
+}
+
+// fillDisk leaves a machine little more than its reserve. Its replicas must move to the others before it refuses appends.
+func fillDisk(w *world, s Step) {
+	m := w.machine(s.number("node"))
+	if len(w.machines()) == 3 {
+		w.undisturbed(w.join)
+	}
+	// Nodes of the previous release do not report their disks, and a replica stays in its zone.
+	w.skipIf(slices.ContainsFunc(w.machines(), func(m *member) bool { return m.previous.Load() }))
+	w.skipIf(w.settings.flag("zones") && !slices.ContainsFunc(w.machines(), func(o *member) bool { return o != m && o.zone() == m.zone() }))
+	w.awaitRedundancy()
+	id := w.awaitMember(m)
+	m.claim()
+	m.disk.SetFree(uint64(node.DefaultConfig().DiskReserve * 3 / 2))
+	w.writeLast(s)
+	w.eventually("redundancy", func() string {
+		if n := w.replicasOf(id); n > 0 {
+			return fmt.Sprintf("%s has %d replicas on a disk that is nearly full", m.name(), n)
+		}
+		return ""
+	})
+	m.disk.SetFree(0)
+	m.faulty.Store(false)
 }
 
 // awayFor cuts the power of some machines while rows are written, and while meanwhile runs.

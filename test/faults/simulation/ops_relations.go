@@ -40,6 +40,23 @@ var relationOperations = []operation{
 	},
 }
 
+// widthOption returns the option that gives most new relations of a cluster with narrow=true one or two partitions.
+func (w *world) widthOption(o *object) []string {
+	width := []int{1, 1, 2, w.partitions}[crc32.ChecksumIEEE([]byte(o.name))%4]
+	if !w.settings.flag("narrow") || width == w.partitions || w.partitions%width != 0 {
+		return nil
+	}
+	return []string{fmt.Sprint("partitions = ", width)}
+}
+
+// with returns the clause for some options, if there are any.
+func with(options ...string) string {
+	if len(options) == 0 {
+		return ""
+	}
+	return " WITH (" + strings.Join(options, ", ") + ")"
+}
+
 func createTable(w *world, s Step) {
 	o := w.fresh()
 	key, v := " PRIMARY KEY", "BIGINT"
@@ -49,7 +66,7 @@ func createTable(w *world, s Step) {
 	if o.narrow = s.flag("narrow"); o.narrow {
 		v = "INTEGER"
 	}
-	w.do("CREATE TABLE %s (id BIGINT%s, k BIGINT, v %s)", o.name, key, v)
+	w.do("CREATE TABLE %s (id BIGINT%s, k BIGINT, v %s)%s", o.name, key, v, with(w.widthOption(o)...))
 	w.add(o)
 }
 
@@ -69,11 +86,11 @@ func createTableAs(w *world, _ Step) {
 
 func createStream(w *world, _ Step) {
 	o := w.fresh()
-	options := ""
+	options := w.widthOption(o)
 	if o.how == "key" {
-		options = " WITH (key = 'k')"
+		options = append(options, "key = 'k'")
 	}
-	w.do("CREATE STREAM %s (id BIGINT, k BIGINT, v BIGINT)%s", o.name, options)
+	w.do("CREATE STREAM %s (id BIGINT, k BIGINT, v BIGINT)%s", o.name, with(options...))
 	if crc32.ChecksumIEEE([]byte(o.name))%3 == uint32(w.settings.number("seed")%3) { // the others are sealed where the checks have read them
 		w.do("ALTER STREAM %s SET (seal_after = 0)", o.name)
 	}

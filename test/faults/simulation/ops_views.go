@@ -93,11 +93,7 @@ func (w *world) definition(o *object, options ...string) string {
 	case "hysteresis":
 		options = append(options, "until = 'v < 10'")
 	}
-	with := ""
-	if len(options) > 0 {
-		with = " WITH (" + strings.Join(options, ", ") + ")"
-	}
-	return fmt.Sprintf("%s %s%s AS %s", keyword(o), w.qualified(o), with, w.queryOf(o))
+	return fmt.Sprintf("%s %s%s AS %s", keyword(o), w.qualified(o), with(options...), w.queryOf(o))
 }
 
 // newCondition makes the next definition of a view differ from the earlier ones below all its operators.
@@ -130,7 +126,11 @@ func createView(w *world, s Step) {
 	if o.how == "indexed" {
 		defer w.indexMeanwhile(w.arg("b"))()
 	}
-	w.do("CREATE %s", w.definition(o))
+	var options []string
+	if o.kind != plain && o.kind != alert {
+		options = w.widthOption(o)
+	}
+	w.do("CREATE %s", w.definition(o, options...))
 	w.add(o)
 	w.replan(o)
 }

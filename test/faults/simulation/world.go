@@ -38,6 +38,7 @@ type world struct {
 	disturbed   bool         // the step's fault was scheduled
 
 	verified    Verifications // set by the last check
+	costs       []Cost        // see measureScale
 	subscribers map[string]*subscriber
 	kafka       kafkaClient
 	backups     map[string]*snapshot
@@ -51,6 +52,7 @@ type Outcome struct {
 	Steps     int // that were started
 	Simulated time.Duration
 	Verified  Verifications
+	Costs     []Cost
 }
 
 // Run runs a workload and writes its trace. It must be called in a testing/synctest bubble. The nodes are still running when it returns, and
@@ -65,6 +67,10 @@ func Run(workload Workload, dir string, trace io.Writer) Outcome {
 	w.clients, w.external, w.kafka.w = w.network.Start(clientIP), newExternal(), w
 	go func() {
 		w.bootstrap()
+		if views := w.settings.number("views"); views > 0 {
+			w.measureScale(views)
+			w.end("", "")
+		}
 		for _, s := range workload.Steps {
 			w.logf("step %d: %v", w.position.Add(1), s)
 			w.perform(s)
@@ -154,7 +160,7 @@ func (w *world) fail(check, format string, args ...any) {
 }
 
 func (w *world) end(check, detail string) {
-	w.ended <- Outcome{Check: check, Detail: detail, Steps: int(w.position.Load()), Simulated: time.Since(w.began), Verified: w.verified}
+	w.ended <- Outcome{Check: check, Detail: detail, Steps: int(w.position.Load()), Simulated: time.Since(w.began), Verified: w.verified, Costs: w.costs}
 	select {}
 }
 

@@ -1,6 +1,7 @@
 package grow_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -65,16 +66,18 @@ const (
 	usersOracle  = "SELECT i %% 41 AS id, 'u' || max(i) AS name FROM generate_series(0, %d) i GROUP BY 1"
 )
 
-func startShop(t *testing.T) *shop {
-	c := startCluster(t, 3, 2)
+// startShop gives all objects two partitions. In a cluster with more, they begin in different ones.
+func startShop(t *testing.T, partitions int) *shop {
+	c := startCluster(t, 3, partitions)
+	c.SQL("CREATE TABLE first (id bigint PRIMARY KEY) WITH (partitions = 1); CREATE TABLE second (id bigint PRIMARY KEY) WITH (partitions = 2)")
 	// With five keys, some of the added partitions never receive a record.
-	c.SQL(`CREATE STREAM orders (id bigint, usr bigint, shop bigint, amount bigint, at timestamptz, WATERMARK FOR at AS at - INTERVAL '1 second') WITH (key = 'shop');
-		CREATE TABLE users (id bigint PRIMARY KEY, name text)`)
+	c.SQL(`CREATE STREAM orders (id bigint, usr bigint, shop bigint, amount bigint, at timestamptz, WATERMARK FOR at AS at - INTERVAL '1 second') WITH (key = 'shop', partitions = 2);
+		CREATE TABLE users (id bigint PRIMARY KEY, name text) WITH (partitions = 2)`)
 	s := &shop{cluster: c, checks: map[string]int{}}
 	for _, n := range c.nodes {
 		s.urls = append(s.urls, n.URL())
 	}
-	s.create(oldViews)
+	s.create(oldViews, "WITH (partitions = 2)")
 	s.orders = startWriter(t, "orders", slowly, c.sender("orders"), func(i int) []byte {
 		at := time.Unix(1_600_000_000, 0).Add(time.Duration(i) * 100 * time.Millisecond).UTC().Format(time.RFC3339Nano)
 		return fmt.Appendf(nil, `{"id":%d,"usr":%d,"shop":%d,"amount":%d,"at":%q}`, i, i%37, i%5, i*7%97, at)
@@ -88,9 +91,9 @@ func startShop(t *testing.T) *shop {
 	return s
 }
 
-func (s *shop) create(views []shopView) {
+func (s *shop) create(views []shopView, defaultOptions string) {
 	for _, v := range views {
-		s.SQL("CREATE MATERIALIZED VIEW %s %s AS %s", v.name, v.options, v.query)
+		s.SQL("CREATE MATERIALIZED VIEW %s %s AS %s", v.name, cmp.Or(v.options, defaultOptions), v.query)
 		if v.oracle == "" {
 			v.oracle = v.query
 		}
@@ -159,7 +162,18 @@ func (s *shop) advance() {
 func TestAnswersAcrossGrowth(t *testing.T) {
 	testsize.Slow(t)
 	t.Parallel()
-	s, rng := startShop(t), rand.New(rand.NewPCG(systems.Seed(t), 0))
+	checkAnswersAcrossGrowth(t, 2)
+}
+
+// The table wraps around the end of the cluster's partitions, so its widening leaves a gap.
+func TestAnswersOfSpreadObjectsAcrossGrowth(t *testing.T) {
+	testsize.Long(t)
+	t.Parallel()
+	checkAnswersAcrossGrowth(t, 4)
+}
+
+func checkAnswersAcrossGrowth(t *testing.T, partitions int) {
+	s, rng := startShop(t, partitions), rand.New(rand.NewPCG(systems.Seed(t), 0))
 	victim := s.nodes[rng.IntN(len(s.nodes))]
 	copies := map[string]*replica{}
 	for _, name := range []string{"by_user", "overall", "even", "named"} {
@@ -173,7 +187,7 @@ func TestAnswersAcrossGrowth(t *testing.T) {
 	defer close(stop)
 
 	s.grow(4)
-	s.create(newViews)
+	s.create(newViews, "")
 	s.advance()
 
 	var interrupted sync.WaitGroup

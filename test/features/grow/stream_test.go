@@ -61,7 +61,7 @@ func TestWidenStreamUnderLoad(t *testing.T) {
 	})
 }
 
-// A consumer group keeps its offsets and its coordinator, and Kafka's CreatePartitions works while a view reads the topic.
+// A consumer group keeps its offsets, and Kafka's CreatePartitions works while a view reads the topic.
 func TestKafkaAcrossGrowth(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 2)

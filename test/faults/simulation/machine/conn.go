@@ -24,6 +24,7 @@ type conn struct {
 
 	segments      []segment // that the peer has sent
 	unread        int       // their bytes
+	sent, lost    uint32    // segments
 	closed, reset bool
 	readBy        time.Time
 	writeBy       time.Time
@@ -135,7 +136,11 @@ func (c *conn) Write(b []byte) (int, error) {
 		c.stalled = time.Now()
 		ring(c.wake)
 	}
-	c.peer.segments = append(c.peer.segments, segment{slices.Clone(b), network.arrival()})
+	arrives := network.arrival()
+	if c.sent++; network.transmit(c.owner.ip, c.peer.owner.ip, len(b)) {
+		c.lost, arrives = c.lost+1, arrives.Add(retransmitAfter)
+	}
+	c.peer.segments = append(c.peer.segments, segment{slices.Clone(b), arrives})
 	c.peer.unread += len(b)
 	if len(c.peer.segments) == 1 { // otherwise the reader already waits for an earlier segment
 		ring(c.peer.wake)
@@ -143,10 +148,20 @@ func (c *conn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// retransmitAfter is the shortest retransmission timeout of Linux.
+const retransmitAfter = 200 * time.Millisecond
+
+// Segments implements network.SegmentCounter.
+func (c *conn) Segments() (sent, lost uint32) {
+	c.owner.net.mu.Lock()
+	defer c.owner.net.mu.Unlock()
+	return c.sent, c.lost
+}
+
 // endHasArrived reports whether the peer is gone, and this end can know that. A write must not fail while a read still waits for the peer's last
 // data: gRPC retries without a pause until its reader has failed too, which would stop the bubble's clock.
 func (c *conn) endHasArrived() bool {
-	inTransit := len(c.segments) > 0 && c.segments[len(c.segments)-1].arrives.After(time.Now())
+	inTransit := slices.ContainsFunc(c.segments, func(s segment) bool { return s.arrives.After(time.Now()) })
 	return (c.peer.closed || c.peer.owner.dead) && !inTransit && c.owner.net.reaches(c.peer.owner.ip, c.owner.ip)
 }
 

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"io"
 	"io/fs"
 	"maps"
@@ -25,6 +26,7 @@ type Disk struct {
 	mu     sync.Mutex // guards all inodes and open files
 	root   *inode
 	locked map[*inode]bool
+	free   uint64 // see SetFree; 0: diskBytes
 }
 
 var _ vfs.FS = (*Disk)(nil)
@@ -83,7 +85,7 @@ func (d *Disk) AfterPowerLoss(rng *rand.Rand) *Disk { return d.clone(rng) }
 func (d *Disk) clone(loss *rand.Rand) *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &Disk{root: d.root.clone(loss, map[*inode]*inode{}), locked: map[*inode]bool{}}
+	return &Disk{root: d.root.clone(loss, map[*inode]*inode{}), locked: map[*inode]bool{}, free: d.free}
 }
 
 func (n *inode) clone(loss *rand.Rand, done map[*inode]*inode) *inode {
@@ -319,9 +321,20 @@ func (d *Disk) Stat(name string) (vfs.FileInfo, error) {
 	return f.Stat()
 }
 
-// GetDiskUsage implements vfs.FS. The disk never fills.
-func (*Disk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}, nil
+const diskBytes = 1 << 40
+
+// SetFree sets the free space that the disk reports, as if other files occupied the rest. 0 frees it all. Writes never fail.
+func (d *Disk) SetFree(bytes uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.free = bytes
+}
+
+// GetDiskUsage implements vfs.FS.
+func (d *Disk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return vfs.DiskUsage{AvailBytes: cmp.Or(d.free, diskBytes), TotalBytes: diskBytes}, nil
 }
 
 // PathBase implements vfs.FS.

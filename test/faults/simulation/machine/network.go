@@ -24,6 +24,8 @@ type Network struct {
 	off       map[netip.Addr]bool     // machines without power
 	cut       map[[2]netip.Addr]bool  // by sender and receiver
 	conns     map[*conn]bool          // the ends that are open
+	loss      map[netip.Addr]float64  // the fraction of a machine's packets that are lost, in both directions
+	traffic   map[netip.Addr]*Traffic
 	lastPort  uint16
 }
 
@@ -32,6 +34,7 @@ func NewNetwork(seed uint64, latency time.Duration) *Network {
 	return &Network{
 		latency: latency, rng: rand.New(rand.NewPCG(seed, 0)),
 		processes: map[netip.Addr]*Process{}, off: map[netip.Addr]bool{}, cut: map[[2]netip.Addr]bool{}, conns: map[*conn]bool{},
+		loss: map[netip.Addr]float64{}, traffic: map[netip.Addr]*Traffic{},
 	}
 }
 
@@ -73,6 +76,39 @@ func (n *Network) Cut(from, to string, cut bool) {
 	defer n.mu.Unlock()
 	n.cut[[2]netip.Addr{netip.MustParseAddr(from), netip.MustParseAddr(to)}] = cut
 	n.wakeAll()
+}
+
+// Lose makes a machine lose a fraction of its packets. The data of a connection arrives all the same, after a retransmission.
+func (n *Network) Lose(ip string, fraction float64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.loss[netip.MustParseAddr(ip)] = fraction
+}
+
+// Traffic counts what a machine has sent and received. A message is a write to a connection, or a UDP packet.
+type Traffic struct{ Sent, Received, Bytes int }
+
+// Traffic returns the counts of a machine since the network was created.
+func (n *Network) Traffic(ip string) Traffic {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return *n.trafficOf(netip.MustParseAddr(ip))
+}
+
+func (n *Network) trafficOf(ip netip.Addr) *Traffic {
+	if n.traffic[ip] == nil {
+		n.traffic[ip] = &Traffic{}
+	}
+	return n.traffic[ip]
+}
+
+// transmit counts a message, and reports whether it is lost.
+func (n *Network) transmit(from, to netip.Addr, bytes int) (lost bool) {
+	sender, receiver := n.trafficOf(from), n.trafficOf(to)
+	sender.Sent, receiver.Received = sender.Sent+1, receiver.Received+1
+	sender.Bytes, receiver.Bytes = sender.Bytes+bytes, receiver.Bytes+bytes
+	loss := max(n.loss[from], n.loss[to])
+	return loss > 0 && from != to && n.rng.Float64() < loss
 }
 
 // Reset breaks the connections of a machine, and discards the data that is in transit on them.
@@ -270,7 +306,7 @@ func (c *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	n := c.owner.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if p := n.processes[to.Addr()]; p != nil && p.packets[to.Port()] != nil && !c.owner.dead && n.reaches(c.owner.ip, p.ip) {
+	if p := n.processes[to.Addr()]; p != nil && p.packets[to.Port()] != nil && !c.owner.dead && n.reaches(c.owner.ip, p.ip) && !n.transmit(c.owner.ip, p.ip, len(b)) {
 		select {
 		case p.packets[to.Port()].waiting <- packet{c.at, slices.Clone(b)}:
 		default:
