@@ -348,7 +348,7 @@ func TestSlowReader(t *testing.T) {
 	var mu sync.Mutex
 	var ticks []ids.Tick
 	var owed int64
-	r := s.NewReader(source.Request{Targets: []ids.PartitionID{0, 1}, Window: 3000}, func(st *shuffle.Step, cost int64) {
+	r := s.NewReader(source.Request{Targets: []ids.Slot{0, 1}, Window: 3000}, func(st *shuffle.Step, cost int64) {
 		mu.Lock()
 		defer mu.Unlock()
 		owed += cost

@@ -314,7 +314,7 @@ func (r *nexmarkRun) send(source, p int, in *record.Delta, tick ids.Tick, want [
 // deliver gives a source's rows to those that read it.
 func (r *nexmarkRun) deliver(source, p int, d *record.Delta, want []bool) {
 	s := r.sources[source][p]
-	for _, part := range s.split.Split(ids.PartitionID(p), d, want) {
+	for _, part := range s.split.Split(ids.Slot(p), d, want) {
 		rows := part.Rows(&record.Delta{})
 		for t, tp := range r.v.Targets {
 			for _, in := range tp.Inputs {

@@ -137,8 +137,8 @@ func TestNextConsumerCoordinator(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { defer close(ended); next.Run(ctx) }()
 	defer func() { cancel(); <-ended }()
-	l, err := next.Lead("g")
-	for ; err != nil; l, err = next.Lead("g") {
+	l, err := next.Lead(groupPrefix, "g")
+	for ; err != nil; l, err = next.Lead(groupPrefix, "g") {
 		time.Sleep(time.Millisecond) // until it is read; the test's own limit holds
 	}
 	lead := l.State(groupPrefix).(*groupLead)

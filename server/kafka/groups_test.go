@@ -324,8 +324,8 @@ func TestPendingOffsets(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { defer close(ended); next.Run(ctx) }()
 	defer func() { cancel(); <-ended }()
-	l, err := next.Lead("g")
-	for ; err != nil; l, err = next.Lead("g") {
+	l, err := next.Lead(groupPrefix, "g")
+	for ; err != nil; l, err = next.Lead(groupPrefix, "g") {
 		if !fault.Retryable(err) {
 			t.Fatal(err)
 		}
@@ -360,7 +360,7 @@ func TestJournalIsShortened(t *testing.T) {
 		go func() { defer close(ended); j.Run(ctx) }()
 		t.Cleanup(func() { cancel(); <-ended })
 		for {
-			l, err := j.Lead("g")
+			l, err := j.Lead(groupPrefix, "g")
 			if err == nil {
 				return l
 			}
