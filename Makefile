@@ -115,9 +115,11 @@ test-promql: # the tests of Prometheus's engine, over unsealed and sealed sample
 faults: # after a change of coordinator, partition, views/progress, dataflow/inherit or a simulation: whether these find mistakes that are put in on purpose
 	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./dataflow/inherit ./test/faults/simulation ./test/faults/chaos
 
+SIZES ?= 3,12,100
+
 .PHONY: simulate-scale
-simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md
-	$(GO) test -vet=off $(TEST_TAGS) -count=1 -v -run '^TestScale$$' ./coordinator ./views/exchange -scale.full
+simulate-scale: # the traffic of simulated clusters of SIZES nodes; 100 need 13 GB, and more than half an hour. See views/DESIGN.md
+	$(GO) test -C test/faults/simulation -vet=off -count=1 -timeout 0 -run '^TestScale$$' -scale.nodes $(SIZES)
 
 DURATION ?= 2m
 NODES ?= 3

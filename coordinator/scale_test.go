@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -11,14 +10,9 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-var scaleFull = flag.Bool("scale.full", false, "simulate 50 and 200 nodes with 1,024 partitions")
-
 // TestScale runs the planner and the applier while a node joins and is lost again. The work must follow that node's share, not the cluster's size.
 func TestScale(t *testing.T) {
 	sizes, partitions := []int{5, 10}, 128
-	if *scaleFull {
-		sizes, partitions = []int{50, 200}, 1024
-	}
 	for _, nodes := range sizes {
 		r := startMoves(t, partitions, 3, rand.New(rand.NewPCG(1, 1)))
 		for i := 1; i < nodes; i++ {

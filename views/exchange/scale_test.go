@@ -1,7 +1,6 @@
 package exchange
 
 import (
-	"flag"
 	"slices"
 	"testing"
 
@@ -14,8 +13,6 @@ import (
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/progress"
 )
-
-var scaleFull = flag.Bool("scale.full", false, "simulate 50 and 200 nodes with 1,024 partitions and 10,000 objects")
 
 // narrowWidth is the width of all simulated objects but the first stream and its view, which have every partition.
 const narrowWidth = 8
@@ -183,9 +180,6 @@ func (s *scaleSim) complete(stream ids.StreamID, lost *scaleNode) bool {
 // TestScale counts the exchange's messages for one tick, and checks that they stay within a bound per node.
 func TestScale(t *testing.T) {
 	sizes, partitions, objects := []int{10, 20, 40}, 256, 200
-	if *scaleFull {
-		sizes, partitions, objects = []int{50, 200}, 1024, 10_000
-	}
 	in := func(below ids.PartitionID, first ids.StreamID, streams int) func(ids.PartitionID) []ids.StreamID {
 		return func(p ids.PartitionID) (out []ids.StreamID) {
 			for i := 0; i < streams && p < below; i++ {

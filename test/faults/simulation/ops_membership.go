@@ -53,6 +53,7 @@ func (w *world) join() {
 func (w *world) startEmpty(m *member) {
 	w.install(m, func(string) error { return nil })
 	m.joins = slices.DeleteFunc(w.addresses(gossipPort), func(a string) bool { return a == m.address(gossipPort) })
+	m.joins = m.joins[:min(len(m.joins), 8)] // --join has a limit
 	w.start(m)
 }
 

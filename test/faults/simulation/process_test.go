@@ -55,7 +55,7 @@ func runChild(t *testing.T, dir string) {
 	var seconds atomic.Int64
 	ended := make(chan Outcome) // outside the bubble, so a goroutine that waits for it stops the clock
 	go func() {
-		outcome := watch(ended, &seconds)
+		outcome := watch(ended, &seconds, busyLimit*max(1, workload.Cluster.number("views")/50))
 		pprof.StopCPUProfile()
 		encoded, _ := json.Marshal(outcome) // has only strings and numbers
 		fmt.Printf("%s%s\n", outcomeMark, encoded)
@@ -76,8 +76,8 @@ func runChild(t *testing.T, dir string) {
 // still while goroutines run, and while none can run. The latter means that the holder of a mutex waits for the network or a timer.
 const busyLimit, blockedLimit = 90, 3
 
-// watch returns the outcome of the run, or reports a stall of its clock.
-func watch(ended <-chan Outcome, seconds *atomic.Int64) Outcome {
+// watch returns the outcome of the run, or reports a stall of its clock. A large cluster needs a higher busyLimit.
+func watch(ended <-chan Outcome, seconds *atomic.Int64, busyLimit int) Outcome {
 	active := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}, {Name: "/sched/goroutines/running:goroutines"}, {Name: "/sched/goroutines/not-in-go:goroutines"}}
 	for last, busy, blocked := int64(-1), 0, 0; ; last = seconds.Load() {
 		select {
