@@ -49,7 +49,6 @@ type Lead struct {
 type request struct {
 	entries []Entry
 	bytes   int64
-	seen    ids.Tick // the entries get no lower tick
 	done    func(error)
 	refused error // it isn't appended: only answered, in its turn
 }
@@ -103,12 +102,9 @@ func (l *Lead) Done() <-chan struct{} { return l.ctx.Done() }
 // done gets NotPrimary (ReasonMoved) when the lead ended before it was known whether they are there: the next coordinator finds them or not.
 // Exhausted and TooLarge say that they aren't.
 func (l *Lead) Append(entries []Entry, done func(error)) {
-	l.enqueue(&request{entries: entries, done: done})
-}
-
-func (l *Lead) enqueue(r *request) {
+	r := &request{entries: entries, done: done}
 	grows := false
-	for _, e := range r.entries {
+	for _, e := range entries {
 		r.bytes += int64(len(e.Key) + len(e.Value))
 		grows = grows || len(e.Value) > 0
 	}
@@ -116,7 +112,7 @@ func (l *Lead) enqueue(r *request) {
 	defer l.mu.Unlock()
 	switch {
 	case l.over:
-		go r.done(moved())
+		go done(moved())
 		return
 	case l.queued+r.bytes > maxQueued && l.queued > 0:
 		r.refused = fault.New(fault.Exhausted, "partition %d: %d bytes of coordinator state are waiting to be written; retry", l.id, l.queued).WithRetryAfter(100 * time.Millisecond)

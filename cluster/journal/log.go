@@ -125,15 +125,13 @@ func (g *log) set(e Entry) {
 func (g *log) append(requests []*request) bool {
 	var b formats.BatchBuilder
 	part := g.addSnapshot(&b) // first: what a request changes must come behind what was
-	var seen ids.Tick
 	for _, r := range requests {
-		seen = max(seen, r.seen)
 		for _, e := range r.entries {
 			b.Add(e.Key, true, e.Value)
 		}
 	}
 	if b.Count() > 0 {
-		base, err := g.write(&b, seen)
+		base, err := g.write(&b)
 		switch {
 		case err != nil && fault.KindOf(err) == fault.NotPrimary:
 			return false
@@ -154,7 +152,7 @@ func (g *log) append(requests []*request) bool {
 }
 
 // write appends a batch until it is committed, or is refused for what it is. NotPrimary: the lead is over.
-func (g *log) write(b *formats.BatchBuilder, seen ids.Tick) (ids.Offset, error) {
+func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
 	l, batch := g.lead, b.Batch(0)
 	type outcome struct {
 		at   ids.Offset
@@ -163,7 +161,7 @@ func (g *log) write(b *formats.BatchBuilder, seen ids.Tick) (ids.Offset, error) 
 	}
 	for began, warned, tries := time.Now(), false, 1; ; tries++ {
 		ch := make(chan outcome, 1)
-		l.j.cfg.Logs.Append(partition.AppendRequest{Partition: l.id, Stream: l.stream, Batch: batch, SeenTick: seen, Urgent: l.j.cfg.Urgent}, func(r replica.AppendResult, err error) {
+		l.j.cfg.Logs.Append(partition.AppendRequest{Partition: l.id, Stream: l.stream, Batch: batch, Urgent: l.j.cfg.Urgent}, func(r replica.AppendResult, err error) {
 			ch <- outcome{r.BaseOffset, r.Tick, err}
 		})
 		var o outcome

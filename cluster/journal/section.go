@@ -111,10 +111,10 @@ func (s *section) open() {
 	s.ready.Store(true)
 }
 
-// write appends entries at a tick that is not below seen, and waits for the outcome.
-func (s *section) write(seen ids.Tick, entries ...Entry) error {
+// write appends entries, and waits for the outcome.
+func (s *section) write(entries ...Entry) error {
 	done := make(chan error, 1)
-	s.lead.enqueue(&request{entries: entries, seen: seen, done: func(err error) { done <- err }})
+	s.lead.Append(entries, func(err error) { done <- err })
 	return <-done
 }
 
@@ -124,9 +124,9 @@ func (s *section) scopeEntry(scope *internalv1.JournalScope) Entry {
 }
 
 // writeScope stores a scope, and reports whether it has done so before the lead ended.
-func (s *section) writeScope(seen ids.Tick, scope *internalv1.JournalScope) bool {
+func (s *section) writeScope(scope *internalv1.JournalScope) bool {
 	return retry.Do(s.lead.ctx, retry.Promptly, func(int) (bool, error) {
-		err := s.write(seen, s.scopeEntry(scope))
+		err := s.write(s.scopeEntry(scope))
 		return err != nil, err
 	}) == nil
 }
@@ -154,7 +154,7 @@ func (s *section) adopt(req *internalv1.AdoptRequest) error {
 	if req.Scope != nil {
 		entries = append(entries, s.scopeEntry(req.Scope))
 	}
-	err := s.write(ids.Tick(req.Scope.GetTick()), entries...) // a backup that has these entries must have their originals too
+	err := s.write(entries...)
 	for i := 0; i < len(req.Entries) && err == nil; i++ {
 		s.apply(entries[i])
 	}

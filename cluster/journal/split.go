@@ -24,7 +24,7 @@ const (
 func (s *section) split(scope *internalv1.JournalScope) {
 	l := s.lead
 	if int(scope.Partitions) < l.width {
-		if scope.Partitions = uint32(l.width); !s.writeScope(0, scope) {
+		if scope.Partitions = uint32(l.width); !s.writeScope(scope) {
 			return
 		}
 	}
@@ -39,10 +39,17 @@ func (s *section) split(scope *internalv1.JournalScope) {
 			return
 		}
 	}
-	// A backup is a cut at one tick. If it has the end of this split, it must have the new partitions' entries too.
-	if adopted := s.handOver(int(scope.HandedOver)); l.ctx.Err() == nil {
+	// A backup is a cut at one tick. If it has the end of this split, it must have the new partitions' entries too, so the unchanged scope is
+	// written until it gets their tick. An append must not wait for that tick, because the tick may wait for a decision in this journal.
+	adopted := s.handOver(int(scope.HandedOver))
+	for tries := 1; l.log.lastTick() < adopted; tries++ {
+		if !l.pause(min(time.Duration(tries)*unfinishedPoll, time.Second)) || !s.writeScope(scope) {
+			return
+		}
+	}
+	if l.ctx.Err() == nil {
 		scope.HandedOver = uint32(l.width)
-		s.writeScope(adopted, scope)
+		s.writeScope(scope)
 	}
 }
 

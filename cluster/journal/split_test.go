@@ -111,7 +111,10 @@ type growingNode struct {
 func (n growingNode) of(p ids.PartitionID) fakeNode { return fakeNode{n.g.parts[p], n.name} }
 
 func (n growingNode) Append(req partition.AppendRequest, done func(replica.AppendResult, error)) {
-	n.of(req.Partition).Append(req, done)
+	n.of(req.Partition).Append(req, func(r replica.AppendResult, err error) {
+		r.Tick = 1 << 20 // above those of all batches that are read
+		done(r, err)
+	})
 }
 
 func (n growingNode) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
