@@ -33,14 +33,15 @@ func TestNarrowObjectsAreSpread(t *testing.T) {
 		})
 	}
 
-	// The statements that span tables, or that bypass the usual path of a write.
-	c.SQL("CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES t5 ON DELETE CASCADE, u text UNIQUE) WITH (partitions = 2)")
-	c.SQL("INSERT INTO t5 SELECT generate_series(1, 100); INSERT INTO child SELECT id, id, id::text FROM t5")
-	c.Fails("INSERT INTO child VALUES (0, 1, '1')", "23505", "duplicate")
-	c.SQL("BEGIN; DELETE FROM t5 WHERE id > 60; INSERT INTO t7 SELECT id FROM child; COMMIT")
-	c.Expect("SELECT (SELECT count(*) FROM child), (SELECT count(*) FROM t7), (SELECT u FROM child WHERE id = 7)", "[[60 60 7]]")
-	c.SQL("TRUNCATE t5, child; ALTER TABLE t7 ADD COLUMN twice bigint GENERATED ALWAYS AS (2 * id) STORED")
-	c.Expect("SELECT (SELECT count(*) FROM child), sum(twice) FROM t7", "[[0 3660]]")
+	// The statements that span tables, or that bypass the usual path of a write. Only one session is sure to see its own writes.
+	s := process.Connect(t, c.URL())
+	s.SQL("CREATE TABLE child (id bigint PRIMARY KEY, parent bigint REFERENCES t5 ON DELETE CASCADE, u text UNIQUE) WITH (partitions = 2)")
+	s.SQL("INSERT INTO t5 SELECT generate_series(1, 100); INSERT INTO child SELECT id, id, id::text FROM t5")
+	s.Fails("INSERT INTO child VALUES (0, 1, '1')", "23505", "duplicate")
+	s.SQL("BEGIN; DELETE FROM t5 WHERE id > 60; INSERT INTO t7 SELECT id FROM child; COMMIT")
+	s.Expect("SELECT (SELECT count(*) FROM child), (SELECT count(*) FROM t7), (SELECT u FROM child WHERE id = 7)", "[[60 60 7]]")
+	s.SQL("TRUNCATE t5, child; ALTER TABLE t7 ADD COLUMN twice bigint GENERATED ALWAYS AS (2 * id) STORED")
+	s.Expect("SELECT (SELECT count(*) FROM child), sum(twice) FROM t7", "[[0 3660]]")
 }
 
 // Kafka clients read a view as a topic from the partitions that the view has.
