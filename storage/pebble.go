@@ -179,8 +179,9 @@ func (s *Store) listener(logger pebble.Logger) *pebble.EventListener {
 	events.PossibleAPIMisuse = nil // it would log values; see keepMetadataInTables
 	own := pebble.EventListener{
 		// A flush or compaction failed: its data can't get to the disk, or what is on the disk can't be read.
+		// Discard cancels a flush whose keys lie on both sides of its range. Pebble reports that too, and repeats the flush.
 		BackgroundError: func(err error) {
-			if !isBadBlob(err) {
+			if !isBadBlob(err) && !errors.Is(err, pebble.ErrCancelledCompaction) {
 				s.disk.freeze(err)
 			}
 		},

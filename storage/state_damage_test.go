@@ -8,15 +8,20 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"path"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 type stateUnit struct {
@@ -250,5 +255,29 @@ func TestDamagedColumnCopyIsNotDamagedState(t *testing.T) {
 	}
 	if ranges, err := f.Examine(t.Context(), true); len(ranges) > 0 || err != nil {
 		t.Errorf("the damaged ranges are %v, with error %v", ranges, err)
+	}
+}
+
+// TestDiscardDuringFlush removes a range that lies between the keys of a running flush, which makes Pebble cancel that flush.
+func TestDiscardDuringFlush(t *testing.T) {
+	var s *Store
+	var armed atomic.Bool
+	s = openState(t, watch(vfs.NewMem(), func(op errorfs.Op) error {
+		if op.Kind != errorfs.OpCreate || !pebblefile.IsTable(path.Base(op.Path)) || !armed.Swap(false) {
+			return nil
+		}
+		lo, hi := StateViewRange(2)
+		return s.db.Excise(t.Context(), pebble.KeyRange{Start: lo, End: hi})
+	}), nil)
+	defer mustClose(t, s)
+	s.Isolate([]ids.StreamID{1, 3}) // a flush notices its cancellation between two tables
+	set(t, s, true, string(StateKey(2, 0, 0, []byte("k"))), "discarded")
+	kept := []string{string(StateKey(1, 0, 0, []byte("k"))), "before", string(StateKey(3, 0, 0, []byte("k"))), "after"}
+	set(t, s, false, kept...)
+	armed.Store(true)
+	noError(t, s.Flush())
+	noError(t, s.Healthy())
+	if got := stateOf(t, s); len(got) != 2 || got[kept[0]] != "before" || got[kept[2]] != "after" {
+		t.Errorf("the store has %q", got)
 	}
 }
