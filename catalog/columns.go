@@ -89,7 +89,7 @@ func logToAlter(st *internalv1.ClusterState, cmd header, o object, c *internalv1
 	if o.kind == kindTable {
 		log = o.log
 	}
-	at := slices.IndexFunc(st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Id == log })
+	at := streamIndex(st, log)
 	old := st.Streams[at].Stream
 	if old.Source != nil {
 		return 0, fault.SQL(fault.Unsupported, "0A000", "the columns of stream %q are defined by its source", c.Name)
@@ -286,9 +286,9 @@ func unchangedViews(st *internalv1.ClusterState, views []*internalv1.ViewText) m
 }
 
 // moveReaders points the texts of views at a table's new rows. Plain views then read the new rows. Materialized views have a plan, and continue to read
-// the old ones.
-func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
-	pinReferences(w, old, w.st.Views[viewIndex(w.st, old.id)].Columns, to.Columns)
+// the old ones. It returns the result of textsNaming.
+func moveReaders(w *workingState, old object, to *internalv1.ViewDef) (naming map[uint64]bool) {
+	naming = pinReferences(w, old, w.st.Views[viewIndex(w.st, old.id)].Columns, to.Columns)
 	renameInTexts(w, to.RenamedPolicies)
 	moved := func(reads []*internalv1.Former) []*internalv1.Former {
 		out := slices.Clone(reads)
@@ -305,7 +305,6 @@ func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
 			w.editView(i).Reads = moved(v.Reads)
 		}
 	}
-	naming := textsNaming(depgraph.Of(w.st), old.id)
 	for i, v := range w.st.PlainViews {
 		if naming[v.Id] {
 			def := w.editPlainView(i)
@@ -313,6 +312,7 @@ func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
 			depgraph.Redirect(def, old.id, to.Id)
 		}
 	}
+	return naming
 }
 
 // updateReading applies the current rules for altitudes and REAL to the next schema of a stream or table.

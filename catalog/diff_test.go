@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"testing"
@@ -10,39 +11,56 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// TestDiffOf applies the difference between states that are one or several commands apart, because components may skip states.
-func TestDiffOf(t *testing.T) {
+// TestChanges compares states that are one or several commands apart, because components may skip states.
+func TestChanges(t *testing.T) {
 	t.Parallel()
-	created, dropped, refused := 0, 0, 0
+	created, altered, dropped := 0, 0, 0
+	isHidden := func(v *internalv1.ViewDef) bool { return objectOf(v).hidden() }
 	for seed := range uint64(testsize.Pick(20, 1000)) {
 		var history []*internalv1.ClusterState
+		var hidden Subset[*internalv1.ViewDef]
 		applyRandomCommands(seed, CurrentVersion, func(before, after *internalv1.ClusterState, cmd *internalv1.Command) {
 			history = append(history, before)
 			for _, old := range history[max(0, len(history)-4):] {
-				d, ok := DiffOf(old, after)
-				if !ok {
-					refused++
-					continue
+				views := Changes(old.Views, after.Views)
+				if !slices.Equal(patched(old.Streams, Changes(old.Streams, after.Streams)), after.Streams) || !slices.Equal(patched(old.Views, views), after.Views) {
+					t.Fatalf("seed %d: the changes do not give the state after %v", seed, cmd)
 				}
-				created, dropped = created+len(d.CreatedViews), dropped+len(d.DroppedViews)
-				if !slices.Equal(patched(old.Streams, d.DroppedStreams, d.CreatedStreams), after.Streams) ||
-					!slices.Equal(patched(old.Views, d.DroppedViews, d.CreatedViews), after.Views) {
-					t.Fatalf("seed %d: the difference %v does not give the state after %v", seed, d, cmd)
+				for _, c := range views {
+					switch {
+					case c.Old != ViewByID(old, c.ID) || c.New != ViewByID(after, c.ID) || c.Old == c.New:
+						t.Fatalf("seed %d: %v is no change of %v", seed, c, cmd)
+					case c.Old == nil:
+						created++
+					case c.New == nil:
+						dropped++
+					default:
+						altered++
+					}
 				}
-				if slices.ContainsFunc(d.CreatedStreams, func(s *internalv1.StreamDef) bool { return s.Stream.Id < old.NextObjectId }) ||
-					slices.ContainsFunc(d.CreatedViews, func(v *internalv1.ViewDef) bool { return v.Id < old.NextObjectId }) {
-					t.Fatalf("seed %d: an altered object counts as created after %v", seed, cmd)
+				for _, st := range []*internalv1.ClusterState{old, after} {
+					want := slices.DeleteFunc(slices.Clone(st.Views), func(v *internalv1.ViewDef) bool { return !isHidden(v) })
+					if got := hidden.Of(st.Views, isHidden); !slices.Equal(got, want) {
+						t.Fatalf("seed %d: the subset is %v, want %v", seed, got, want)
+					}
 				}
 			}
 		})
 	}
-	if created == 0 || dropped == 0 || refused == 0 {
-		t.Errorf("the histories have %d created views, %d dropped views and %d other changes", created, dropped, refused)
+	if created == 0 || altered == 0 || dropped == 0 {
+		t.Errorf("the histories have %d created, %d altered and %d dropped views", created, altered, dropped)
 	}
 }
 
-func patched[T comparable](list, dropped, created []T) []T {
-	return append(slices.DeleteFunc(slices.Clone(list), func(def T) bool { return slices.Contains(dropped, def) }), created...)
+func patched[T Definition](list []T, changes []Change[T]) []T {
+	list = slices.Clone(list)
+	for _, c := range changes {
+		if list = slices.DeleteFunc(list, func(def T) bool { return def == c.Old }); c.New != nil {
+			list = append(list, c.New)
+		}
+	}
+	slices.SortFunc(list, func(a, b T) int { return cmp.Compare(definitionID(a), definitionID(b)) })
+	return list
 }
 
 // TestScannedEdges compares the edges that a new graph finds by a scan with those in the indexes of a graph that has been used much.

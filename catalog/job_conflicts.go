@@ -42,8 +42,7 @@ func errBusy(job *internalv1.Job) error {
 // checkJobConflicts rejects a command that has changed what another job relies on. Dropping the relation is allowed, and ends the job. updated
 // is the job that the command itself advances, or 0.
 func checkJobConflicts(st *internalv1.ClusterState, old *internalv1.ClusterState, updated uint64) error {
-	before := depgraph.Of(old)
-	after := before.Next(st)
+	before, after := depgraph.Of(old), depgraph.Of(st)
 	for _, job := range old.Jobs {
 		// The remaining steps or the undo of these kinds refer to the relation by its name.
 		named := job.Kind == internalv1.Job_KIND_CREATE_TABLE || job.Kind == internalv1.Job_KIND_TRUNCATE_STREAM && job.Step == 0
@@ -56,12 +55,22 @@ func checkJobConflicts(st *internalv1.ClusterState, old *internalv1.ClusterState
 		}
 		was, now := old.Streams[streamIndex(old, job.Object)], st.Streams[at]
 		if was.Stream.Name != now.Stream.Name || !named && !sameDefinition(was, now) ||
-			job.ExcludesReaders && after != before && gainedReader(append(readersIn(old, before, job.Object), renamedPolicies(old, st, job.Object)...), readersIn(st, after, job.Object)) ||
+			job.ExcludesReaders && changesReaders(old, st) && gainedReader(append(readersIn(old, before, job.Object), renamedPolicies(old, st, job.Object)...), readersIn(st, after, job.Object)) ||
 			refersToUnvalidated(old, st, job, now) {
 			return errBusy(job)
 		}
 	}
 	return nil
+}
+
+// changesReaders reports whether any object that reads a relation may have been created or changed between two states.
+func changesReaders(old, st *internalv1.ClusterState) bool {
+	return !slices.Equal(old.PlainViews, st.PlainViews) || !slices.Equal(old.Sinks, st.Sinks) || !slices.Equal(old.Functions, st.Functions) ||
+		!slices.Equal(old.Queues, st.Queues) ||
+		slices.ContainsFunc(Changes(old.Streams, st.Streams), func(c Change[*internalv1.StreamDef]) bool { return c.New != nil && depgraph.InputsOf(c.New) != nil }) ||
+		slices.ContainsFunc(Changes(old.Views, st.Views), func(c Change[*internalv1.ViewDef]) bool {
+			return c.New != nil && len(depgraph.InputsOf(c.New))+len(c.New.RenamedPolicies) > 0
+		})
 }
 
 // renamedPolicies returns the texts that policies have received, if a table has switched to new rows between two states.

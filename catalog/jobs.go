@@ -265,9 +265,9 @@ func reconcileJobs(w *workingState, cmd header, old *internalv1.ClusterState, co
 	if len(w.st.Jobs) == 0 {
 		return nil
 	}
-	names, unfinished := jobObjectNames(w.st), make([]*internalv1.Job, 0, len(w.st.Jobs))
+	unfinished := make([]*internalv1.Job, 0, len(w.st.Jobs))
 	for _, job := range w.st.Jobs {
-		name := names[job.Object]
+		name := jobObjectName(w.st, job)
 		state, why := jobOutcome(w.st, command, job, name != "")
 		if state == job.State && name == job.Name {
 			unfinished = append(unfinished, job)
@@ -312,36 +312,21 @@ func errDropped(job *internalv1.Job) *internalv1.JobError {
 	return &internalv1.JobError{Kind: uint32(fault.NotFound), SqlState: sqlUndefined, Message: quote(job.Name) + " was dropped concurrently"}
 }
 
-// jobObjectNames maps the IDs of everything that can have a job to the name of the relation or sink.
-func jobObjectNames(st *internalv1.ClusterState) map[uint64]string {
-	names := make(map[uint64]string, len(st.Streams)+len(st.Views))
-	eachJobObject(st, func(id uint64, name string) { names[id] = name })
-	return names
-}
-
 // jobObjectName returns the name of a job's relation or sink, or "" if it does not exist.
-func jobObjectName(st *internalv1.ClusterState, job *internalv1.Job) (found string) {
-	eachJobObject(st, func(id uint64, name string) {
-		if id == job.Object {
-			found = name
-		}
-	})
-	return found
-}
-
-func eachJobObject(st *internalv1.ClusterState, visit func(id uint64, name string)) {
-	for _, s := range st.Streams {
-		visit(s.Stream.Id, s.Stream.Name)
+func jobObjectName(st *internalv1.ClusterState, job *internalv1.Job) string {
+	if s := StreamByID(st, job.Object); s != nil {
+		return s.Stream.Name
 	}
-	for _, v := range st.Views {
-		visit(v.Id, v.Name)
-		for _, ix := range v.Indexes {
-			if v.ReplacedBy == 0 {
-				visit(ix.Id, v.Name)
-			}
+	if v := ViewByID(st, job.Object); v != nil {
+		return v.Name
+	}
+	if at := indexByID(st.Sinks, job.Object, (*internalv1.SinkDef).GetId); at >= 0 {
+		return st.Sinks[at].Name
+	}
+	for _, v := range slices.Backward(st.Views) {
+		if v.ReplacedBy == 0 && slices.ContainsFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Id == job.Object }) {
+			return v.Name
 		}
 	}
-	for _, s := range st.Sinks {
-		visit(s.Id, s.Name)
-	}
+	return ""
 }

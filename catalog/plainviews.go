@@ -16,7 +16,7 @@ import (
 
 // plainViewIndex returns the index of the plain view with an ID, or -1.
 func plainViewIndex(st *internalv1.ClusterState, id uint64) int {
-	return slices.IndexFunc(st.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == id })
+	return indexByID(st.PlainViews, id, (*internalv1.PlainViewDef).GetId)
 }
 
 func createPlainView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreatePlainView) error {
@@ -90,13 +90,16 @@ func checkAppendsColumns(view string, before, after []*millracev1.Column, remedy
 }
 
 // pinReferences records an object's current name and number of columns in the views that read it, before either changes. Their texts then keep their
-// meaning, including that of SELECT *. New columns are appended, and no text uses a dropped one.
-func pinReferences(w *workingState, o object, before, after []*millracev1.Column) {
-	naming := textsNaming(depgraph.Of(w.st), o.id)
+// meaning, including that of SELECT *. New columns are appended, and no text uses a dropped one. It returns the result of textsNaming.
+func pinReferences(w *workingState, o object, before, after []*millracev1.Column) (naming map[uint64]bool) {
+	naming = textsNaming(depgraph.Of(w.st), o.id)
 	now := func(reader uint64, reads []*internalv1.Former) ([]*internalv1.Former, bool) {
 		at := slices.IndexFunc(reads, func(f *internalv1.Former) bool { return f.Object == o.id })
+		if at < 0 && !naming[reader] {
+			return reads, false
+		}
 		if at < 0 {
-			return append(slices.Clip(reads), &internalv1.Former{Object: o.id, Name: o.name, Columns: survivingColumns(before, after, len(before))}), naming[reader]
+			return append(slices.Clip(reads), &internalv1.Former{Object: o.id, Name: o.name, Columns: survivingColumns(before, after, len(before))}), true
 		}
 		columns := survivingColumns(before, after, int(reads[at].Columns))
 		if columns == reads[at].Columns {
@@ -122,6 +125,7 @@ func pinReferences(w *workingState, o object, before, after []*millracev1.Column
 			w.editFunction(i).Reads = reads
 		}
 	}
+	return naming
 }
 
 // survivingColumns returns the position in after of the last one of the first n columns of before that still exists, or 0.
@@ -140,3 +144,11 @@ func survivingColumns(before, after []*millracev1.Column, n int) uint32 {
 }
 
 const sqlBadTable = "42P16"
+
+// PlainViewByID returns the definition of a plain view or a policy, or nil.
+func PlainViewByID(st *internalv1.ClusterState, id uint64) *internalv1.PlainViewDef {
+	if at := plainViewIndex(st, id); at >= 0 {
+		return st.PlainViews[at]
+	}
+	return nil
+}

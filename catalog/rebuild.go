@@ -145,8 +145,7 @@ func swapGroup(w *workingState, cmd header, group []*internalv1.ViewDef) {
 
 // redirectReaders makes stored texts and sinks refer to the replacement of a view. SELECT * in a text keeps its columns.
 func redirectReaders(w *workingState, old, to *internalv1.ViewDef) {
-	moveReaders(w, object{kind: viewKind(old), id: old.Id, name: old.Name}, to)
-	naming := textsNaming(depgraph.Of(w.st), old.Id)
+	naming := moveReaders(w, object{kind: viewKind(old), id: old.Id, name: old.Name}, to)
 	for i, f := range w.st.Functions {
 		if naming[f.Id] {
 			def := w.editFunction(i)

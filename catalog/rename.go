@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
@@ -12,8 +11,7 @@ import (
 
 // objectToAlter returns the object that an ALTER names. Its ID is 0 if it does not exist and IF EXISTS applies.
 func objectToAlter(st *internalv1.ClusterState, res *internalv1.CommandResult, name string, kind internalv1.ObjectKind, ifExists bool) (object, error) {
-	objs := objects(st)
-	o, ok := objectNamed(objs, name)
+	o, ok, _ := findObject(st, name)
 	switch {
 	case !ok && ifExists:
 		res.Notice = "relation " + quote(OneLine(name)) + " does not exist, skipping"
@@ -22,7 +20,7 @@ func objectToAlter(st *internalv1.ClusterState, res *internalv1.CommandResult, n
 		return o, fault.SQL(fault.NotFound, sqlUndefined, "%s %q does not exist", kindWord(kind), OneLine(name))
 	case kind != o.kind && kind != internalv1.ObjectKind_OBJECT_KIND_UNSPECIFIED:
 		return o, fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is %s, not %s", name, aKind(o.kind), aKind(kind))
-	case slices.ContainsFunc(objs, func(other object) bool { return other.replaces == o.id }):
+	case Pending(st, o.id) != nil:
 		return o, beingReplaced(o, "change it")
 	}
 	return o, nil

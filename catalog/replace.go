@@ -174,10 +174,10 @@ func swapView(w *workingState, cmd header, c *internalv1.SwapView) error {
 	if at < 0 || w.st.Views[at].Replaces == 0 || IsRebuilt(w.st.Views[at]) {
 		return nil
 	}
-	def, objs := w.st.Views[at], objects(w.st)
-	was := slices.IndexFunc(objs, func(o object) bool { return o.id == def.Replaces })
+	def := w.st.Views[at]
+	old := ViewByID(w.st, def.Replaces)
 	switch {
-	case was < 0:
+	case old == nil:
 		return fault.New(fault.Internal, "view %d replaces a view that does not exist", c.Id)
 	case IsPatch(def):
 		swapPatch(w, cmd, def)
@@ -187,15 +187,15 @@ func swapView(w *workingState, cmd header, c *internalv1.SwapView) error {
 	case def.ReplacementGroup != 0:
 		swapGroup(w, cmd, Group(w.st, def))
 		return nil
-	case objs[was].kind == kindTable && !cmd.has(readersKeepOldRows):
-		moveReaders(w, objs[was], def)
-	case objs[was].kind == kindTable:
-		redirectReaders(w, w.st.Views[viewIndex(w.st, def.Replaces)], def)
+	case old.Table != 0 && !cmd.has(readersKeepOldRows):
+		moveReaders(w, objectOf(old), def)
+	case old.Table != 0:
+		redirectReaders(w, old, def)
 		if def.Widening != nil { // both copies have the same rows, so readers may switch at any tick
 			w.editView(at).FirstTick = max(cmd.Tick, def.CreatedTick)
 		}
 	default:
-		if err := checkNoReaders(w.st, objs[was]); err != nil {
+		if err := checkNoReaders(w.st, objectOf(old)); err != nil {
 			return err
 		}
 	}

@@ -29,6 +29,8 @@ type leadership struct {
 	hurry chan struct{} // of capacity 1: followers should learn of the last commit now
 	own   chan struct{} // of capacity 1: this node's own report is due
 
+	lanes, temporary catalog.Subset[*internalv1.StreamDef]
+
 	mu      sync.Mutex
 	clock   steadyClock
 	oracle  *oracle
@@ -410,12 +412,10 @@ func (l *leadership) take(id ids.NodeID, r *internalv1.NodeReport) {
 }
 
 // goesOn tells whether other systems get what becomes of records: by a sink, or as the log of a view's changes that Kafka's clients read.
-func goesOn(st *internalv1.ClusterState) bool {
+func (l *leadership) goesOn(st *internalv1.ClusterState) bool {
+	lanes := l.lanes.Of(st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.GetTopic().GetLaneOf() != 0 })
 	return slices.ContainsFunc(st.Sinks, func(s *internalv1.SinkDef) bool { return !s.Connector.GetPaused() }) ||
-		slices.ContainsFunc(st.Streams, func(s *internalv1.StreamDef) bool {
-			of := s.Stream.GetTopic().GetLaneOf()
-			return of != 0 && slices.ContainsFunc(st.Views, func(v *internalv1.ViewDef) bool { return v.Id == of })
-		})
+		slices.ContainsFunc(lanes, func(s *internalv1.StreamDef) bool { return catalog.ViewByID(st, s.Stream.Topic.LaneOf) != nil })
 }
 
 // byteRate measures how much a node is appended, from a count that only grows while its process lives.

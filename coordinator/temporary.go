@@ -17,8 +17,8 @@ func (c *Coordinator) Incarnation() string { return c.incarnation }
 func (l *leadership) orphanedTables() error {
 	st := l.c.State()
 	var names []string
-	for _, s := range st.Streams {
-		if s.Temporary != nil && l.processEnded(st, s.Temporary) {
+	for _, s := range l.temporary.Of(st.Streams, func(s *internalv1.StreamDef) bool { return s.Temporary != nil }) {
+		if l.processEnded(st, s.Temporary) {
 			names = append(names, s.Stream.Name)
 		}
 	}

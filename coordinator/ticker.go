@@ -65,7 +65,7 @@ func (l *leadership) tick(now time.Time) time.Time {
 	}
 	st := l.c.State()
 	if st != l.ticked {
-		l.ticked, l.oracle.followed, l.oracle.span = st, goesOn(st), tickSpan(st)
+		l.ticked, l.oracle.followed, l.oracle.span = st, l.goesOn(st), tickSpan(st)
 	}
 	l.newest = tickMark{tick: t, index: st.Index, term: l.term, lazy: l.oracle.lazy(now), onDemand: l.oracle.onDemand}
 	l.c.ticks.offer(l.newest, now)
@@ -81,6 +81,9 @@ func tickSpan(st *internalv1.ClusterState) int {
 	nodes := catalog.LeadingNodes(st)
 	span := nodes
 	for _, v := range st.Views {
+		if span <= 1 {
+			break
+		}
 		if width := catalog.ViewWidth(st, v); width < span && !v.Alert.GetBuiltIn() && !catalog.StreamByID(st, v.Table).GetInternal() {
 			span = width
 		}

@@ -22,6 +22,8 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 		last.Version != st.Version || !catalog.SameErasures(last, st) || !replica.SameReservations(last, st)
 	if newCatalog {
 		h.cluster.cat = h.cluster.cat.Next(last, st)
+	}
+	if catalog.HasDropped(last.GetStreams(), st.Streams) {
 		h.counts.forget(h.cluster.cat)
 	}
 	h.replicas.resize(len(st.Partitions))

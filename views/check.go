@@ -1,7 +1,7 @@
 package views
 
 import (
-	"maps"
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
@@ -15,25 +15,25 @@ import (
 // streams indexes those of st.
 func (rt *Runtime) Check(was, st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) error {
 	inv := rt.all.Load()
-	d, ok := catalog.DiffOf(inv.state, st)
-	defs := d.CreatedViews
-	if !ok || inv.views == nil {
-		defs = graph.InputsFirst(st)
+	running := inv.state.GetViews()
+	if inv.views == nil {
+		running = nil
 	}
-	views := map[ids.StreamID]*view{}
-	if inv.views != nil && len(defs) > 0 {
-		views = maps.Clone(inv.views)
-	}
-	for _, def := range defs {
-		if v := views[ids.StreamID(def.Id)]; v != nil && v.CompiledFrom(def) {
-			continue
+	var defs []*internalv1.ViewDef
+	for _, c := range catalog.Changes(running, st.Views) {
+		if v := inv.views[ids.StreamID(c.ID)]; c.New != nil && (v == nil || !v.CompiledFrom(c.New)) {
+			defs = append(defs, c.New)
 		}
+	}
+	compiled := map[ids.StreamID]*view{}
+	views := func(id ids.StreamID) *view { return cmp.Or(compiled[id], inv.views[id]) }
+	for _, def := range graph.InputsFirst(st, defs) {
 		v, err := rt.compileView(def, streams, views, st)
 		v.usage.Close() // it never runs
 		if err != nil {
 			v.markFailed(err)
 		}
-		views[v.ID] = v
+		compiled[v.ID] = v
 		// One over a view that has failed is as good as that one, and tells it.
 		if err != nil && fault.KindOf(err) != fault.Conflict && !slices.Contains(was.Views, def) {
 			return err

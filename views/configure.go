@@ -1,9 +1,10 @@
 package views
 
 import (
+	"cmp"
 	"errors"
+	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -28,25 +29,33 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	if rt.reg.state != nil && st.Index != 0 && st.Index == rt.reg.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long
 	}
-	rt.configure(st)
+	was := rt.reg.state
+	rt.configure(st, nil)
 	rt.recovery.wake.notify() // other replicas may be there
-	rt.closed.KeepStreams(func(s ids.StreamID) bool {
-		return rt.reg.streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
-	})
+	if was.GetNextObjectId() != st.NextObjectId || catalog.HasDropped(was.GetStreams(), st.Streams) {
+		rt.closed.KeepStreams(func(s ids.StreamID) bool {
+			return rt.reg.streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
+		})
+	}
 	rt.fence.advance(0, st.Index)
 	rt.events.closed.notify()
 }
 
-// configure applies a state. Unless partitions have changed, it looks at each view's definition once, and visits the sources and targets only of the
-// views that have changed and of their readers. Called with registry.mu held.
-func (rt *Runtime) configure(st *internalv1.ClusterState) {
+// configure applies a state, and loads some views again. Unless partitions have changed, it visits only the views that have changed and their
+// readers. Called with registry.mu held.
+func (rt *Runtime) configure(st *internalv1.ClusterState, reload []*view) {
 	was := rt.reg.state
 	first, placed := was == nil, was == nil || !slices.Equal(was.Partitions, st.Partitions)
 	rt.reg.state = st
 	here := rt.reg.primaryEpochs(st)
-	if first || !slices.Equal(was.Streams, st.Streams) {
-		rt.inputs.Configure(st)
-		rt.reg.streams = graph.StreamsByID(st)
+	streams, views := catalog.Changes(was.GetStreams(), st.Streams), catalog.Changes(was.GetViews(), st.Views)
+	truncation := len(streams) > 0 && rt.inputs.Configure(streams)
+	for _, c := range streams {
+		if c.New == nil {
+			delete(rt.reg.streams, ids.StreamID(c.ID))
+		} else {
+			rt.reg.streams[ids.StreamID(c.ID)] = c.New
+		}
 	}
 	if placed {
 		rt.closed.Resize(int(st.PartitionCount))
@@ -54,11 +63,30 @@ func (rt *Runtime) configure(st *internalv1.ClusterState) {
 		rt.exchange.Configure(st)
 		rt.ship.PrepareMoves(st)
 	}
-	outdated := rt.outdatedViews(st)
+	outdated := rt.outdatedViews(st, streams, views, reload)
 	// Shipping ends first, because it reads and writes the state that dropViews deletes.
 	rt.ship.PrepareDrop(discardedViews(outdated))
 	rt.recovery.dropHeld(st, here)
-	rt.addViews(st, rt.dropViews(outdated), first || was.Access != st.Access || !slices.Equal(was.ResourceGroups, st.ResourceGroups))
+	removed := make([]*view, len(outdated))
+	for i, v := range outdated {
+		removed[i] = v.view
+	}
+	defs := changedDefinitions(views, outdated)
+	added := rt.addViews(st, defs, rt.dropViews(outdated))
+	if !first && (was.Access != st.Access || !slices.Equal(was.ResourceGroups, st.ResourceGroups)) {
+		owners := relationOwners(st)
+		for _, v := range rt.reg.views {
+			v.assign(v.assigned, owners)
+		}
+	}
+	replaced := slices.Concat(removed, added)
+	rt.configureIndexes(defs, replaced)
+	if truncation {
+		replaced = slices.AppendSeq(replaced, maps.Values(rt.reg.views))
+	}
+	if rt.reg.classify(replaced) {
+		rt.store.Isolate(slices.Sorted(maps.Keys(rt.reg.irreplaceable)))
+	}
 	rt.releaseSuspects()
 	rt.inheritance.configure(st, here)
 	rt.noteWidenings(st)
@@ -74,7 +102,7 @@ func (rt *Runtime) configure(st *internalv1.ClusterState) {
 		}
 		rt.dropTargets(st, here)
 	}
-	rt.connect(here, placed, first)
+	rt.connect(here, removed, placed, first)
 	if first {
 		rt.repair.wake.notify()
 	}
@@ -119,20 +147,20 @@ func (rt *Runtime) redo() {
 		}
 	}
 	if again {
-		rt.connect(rt.reg.primaryEpochs(rt.reg.state), true, false)
+		rt.connect(rt.reg.primaryEpochs(rt.reg.state), nil, true, false)
 		rt.events.closed.notify()
 	}
 }
 
 // reloadTargets starts the missing targets, and connects them. Called with registry.mu held.
 func (rt *Runtime) reloadTargets() {
-	rt.connect(rt.reg.primaryEpochs(rt.reg.state), false, false)
+	rt.connect(rt.reg.primaryEpochs(rt.reg.state), nil, false, false)
 	rt.events.closed.notify()
 }
 
-// reloadViews applies the current state again, which loads the views that are marked for a reload. Called with registry.mu held.
-func (rt *Runtime) reloadViews() {
-	rt.configure(rt.reg.state)
+// reloadViews loads some views again from their stored state. Called with registry.mu held.
+func (rt *Runtime) reloadViews(views []*view) {
+	rt.configure(rt.reg.state, views)
 	rt.events.closed.notify()
 }
 
@@ -166,45 +194,46 @@ type outdatedView struct {
 	def *internalv1.ViewDef // nil if it was dropped
 }
 
-// outdatedViews returns the views that were dropped, restarted, paused, resumed or damaged, or whose inputs have changed, and the views above them.
-// Each follows those that it reads.
-func (rt *Runtime) outdatedViews(st *internalv1.ClusterState) (out []outdatedView) {
-	var readers []outdatedView // the other views that read views
-	remaining := 0
-	for _, def := range st.Views {
-		v := rt.reg.views[ids.StreamID(def.Id)]
-		if v == nil {
-			continue
-		}
-		if remaining++; !v.CompiledFrom(def) || v.reload || v.Def.Run != def.Run || v.InputsChanged(st, def, rt.reg.streams) || rt.lostPatch(v, st) {
-			out = append(out, outdatedView{v, def})
-		} else if len(v.Uses) > 0 {
-			readers = append(readers, outdatedView{v, def})
+type (
+	streamChange = catalog.Change[*internalv1.StreamDef]
+	viewChange   = catalog.Change[*internalv1.ViewDef]
+)
+
+// outdatedViews returns the views that were dropped, restarted, paused or resumed, whose inputs have changed or that are to be reloaded, and the
+// views above them. Each follows those that it reads.
+func (rt *Runtime) outdatedViews(st *internalv1.ClusterState, streams []streamChange, views []viewChange, reload []*view) (out []outdatedView) {
+	candidates := slices.Clone(rt.inheritance.patched)
+	for _, c := range views {
+		if c.Old != nil {
+			candidates = append(candidates, rt.reg.views[ids.StreamID(c.ID)])
 		}
 	}
-	if remaining < len(rt.reg.views) {
-		for id, v := range rt.reg.views {
-			if catalog.ViewByID(st, uint64(id)) == nil {
-				out = append(out, outdatedView{v, nil})
-			}
-		}
+	if slices.ContainsFunc(streams, func(c streamChange) bool {
+		return c.Old != nil && c.New != nil && graph.Recompiles(st, c.Old.Stream, c.New.Stream)
+	}) {
+		candidates = slices.Collect(maps.Values(rt.reg.views))
 	}
-	if len(out) == 0 {
-		return nil
+	candidates = slices.DeleteFunc(candidates, func(v *view) bool {
+		def := catalog.ViewByID(st, uint64(v.ID))
+		return def != nil && v.CompiledFrom(def) && v.Def.Run == def.Run && !v.InputsChanged(st, def, rt.reg.streams) && !rt.lostPatch(v, st)
+	})
+	for _, v := range rt.reg.withReaders(append(candidates, reload...)) {
+		out = append(out, outdatedView{v, catalog.ViewByID(st, uint64(v.ID))})
 	}
-	gone := map[ids.StreamID]bool{}
-	for _, v := range out {
-		gone[v.ID] = true
-	}
-	inputsFirst := func(a, b outdatedView) int { return compareViews(a.view, b.view) }
-	slices.SortFunc(readers, inputsFirst)
-	for _, v := range readers {
-		if slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
-			gone[v.ID], out = true, append(out, v)
-		}
-	}
-	slices.SortFunc(out, inputsFirst)
 	return out
+}
+
+// changedDefinitions returns the current definitions of the views that have changed or are outdated, in the order of their IDs.
+func changedDefinitions(views []viewChange, outdated []outdatedView) (defs []*internalv1.ViewDef) {
+	for _, c := range views {
+		defs = append(defs, c.New)
+	}
+	for _, v := range outdated {
+		defs = append(defs, v.def)
+	}
+	defs = slices.DeleteFunc(defs, func(def *internalv1.ViewDef) bool { return def == nil })
+	slices.SortFunc(defs, func(a, b *internalv1.ViewDef) int { return cmp.Compare(a.Id, b.Id) })
+	return slices.Compact(defs)
 }
 
 // discardedViews returns the views that were dropped, or have another created_tick.
@@ -223,7 +252,7 @@ func (rt *Runtime) dropViews(outdated []outdatedView) (kept map[ids.StreamID]*vi
 	for _, v := range outdated {
 		same := v.def != nil && v.CompiledFrom(v.def)
 		rt.takeDown(v.view, same)
-		if delete(rt.reg.views, v.ID); same {
+		if rt.reg.remove(v.view); same {
 			kept[v.ID] = v.view
 		} else {
 			rt.deleteRange(storage.StateViewRange(v.ID))
@@ -252,13 +281,10 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 			rt.removeTarget(t)
 		}
 	}
-	rt.reg.groups = slices.DeleteFunc(rt.reg.groups, func(g *group) bool {
-		if g.view != v {
-			return false
-		}
+	for _, g := range parts.groups {
 		closeFeeds(g.stop())
-		return true
-	})
+	}
+	rt.reg.groups = slices.DeleteFunc(rt.reg.groups, func(g *group) bool { return slices.Contains(parts.groups, g) })
 	for k, t := range parts.targets {
 		t.close()
 		delete(rt.reg.targets, k)
@@ -275,23 +301,26 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 	}
 }
 
-// addViews compiles the views that do not run yet. before has the earlier compilations of those that continue from their state. reassign says that
-// owners or resource groups may have changed.
-func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID]*view, reassign bool) {
-	owners := sync.OnceValue(func() map[string]uint64 { return relationOwners(st) })
-	for _, def := range graph.InputsFirst(st) {
-		if v := rt.reg.views[ids.StreamID(def.Id)]; v == nil {
-			rt.addView(st, def, owners(), before[ids.StreamID(def.Id)])
-		} else if v.assigned != def || reassign {
-			v.assign(def, owners())
+// addViews applies some definitions, and returns the views that it has compiled because they did not run yet. before has the earlier compilations of
+// those that continue from their state.
+func (rt *Runtime) addViews(st *internalv1.ClusterState, defs []*internalv1.ViewDef, before map[ids.StreamID]*view) (added []*view) {
+	if len(defs) == 0 {
+		return nil
+	}
+	owners := relationOwners(st)
+	for _, def := range graph.InputsFirst(st, defs) {
+		if v := rt.reg.views[ids.StreamID(def.Id)]; v != nil {
+			v.assign(def, owners)
+		} else {
+			added = append(added, rt.addView(st, def, owners, before[ids.StreamID(def.Id)]))
 		}
 	}
-	rt.configureIndexes(st)
+	return added
 }
 
 // addView compiles a view. old is its earlier compilation, or nil.
-func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) {
-	v, err := rt.compileView(def, rt.reg.streams, rt.reg.views, st)
+func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) *view {
+	v, err := rt.compileView(def, rt.reg.streams, func(id ids.StreamID) *view { return rt.reg.views[id] }, st)
 	v.assign(def, owners)
 	if err == nil && rt.quarantine != nil && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
 		err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
@@ -300,7 +329,8 @@ func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef,
 		v.markFailed(err)
 		rt.log.Error("could not start a view", "view", def.Name, "error", err)
 	}
-	rt.reg.views[v.ID], v.addedAt = v, st.Index
+	v.addedAt = st.Index
+	rt.reg.add(v)
 	if old != nil {
 		v.wasHeld = old.wasHeld
 		// Metrics must not go back.
@@ -314,6 +344,7 @@ func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef,
 			rt.wantRestart(v) // what it reads has begun anew
 		}
 	}
+	return v
 }
 
 // dropOrphans deletes the state of views that were dropped, and of partitions that left, while this node was down.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/invariants"
@@ -18,11 +19,11 @@ import (
 // This file starts the missing targets, sources and feeds of the views in the registry, and publishes the result. Its functions are called with
 // registry.mu held.
 
-// connect completes the views that differ from the published inventory, or all views. first says that the store has just been opened, so that what
-// it contains is durable.
-func (rt *Runtime) connect(here map[ids.PartitionID]ids.Epoch, all, first bool) {
+// connect completes the unsettled views, or all views. removed has those that were taken down since the last call. first says that the store has just
+// been opened, so that what it contains is durable.
+func (rt *Runtime) connect(here map[ids.PartitionID]ids.Epoch, removed []*view, all, first bool) {
 	st, was, primaries := rt.reg.state, rt.all.Load(), slices.Sorted(maps.Keys(here))
-	changed, replaced := rt.changedViews(was, all)
+	changed, replaced := rt.changedViews(was, removed, all)
 	for _, v := range changed {
 		if v.runs() {
 			rt.startTargets(st, v, primaries, first)
@@ -59,13 +60,22 @@ func (rt *Runtime) connect(here map[ids.PartitionID]ids.Epoch, all, first bool) 
 	default:
 		inv = was.successor()
 		inv.removeViews(replaced)
-		groups = slices.DeleteFunc(slices.Clone(rt.reg.groups), func(g *group) bool { return parts[g.view.ID].targets == nil })
+		for _, v := range changed {
+			groups = append(groups, parts[v.ID].groups...)
+		}
 	}
 	for _, v := range slices.SortedFunc(slices.Values(changed), func(a, b *view) int { return cmp.Compare(a.Created, b.Created) }) {
 		inv.addView(v, parts[v.ID])
 	}
 	inv.addGroups(groups)
 	rt.publish(st, inv)
+	for _, v := range changed {
+		v.activate()
+		// A view that has failed stops its readers, and ships its stored state without targets.
+		complete := len(parts[v.ID].targets) == len(v.Targets)*len(v.Slots.Among(primaries))
+		rt.reg.unsettled.add(v)
+		rt.reg.unsettled.removeIf(v, func() bool { return complete && v.runs() })
+	}
 	// A target that was loaded from the store may also have an index that has been dropped.
 	if all || slices.ContainsFunc(changed, func(v *view) bool { return v.indexes.Load() != nil || v.addedAt != st.Index }) {
 		rt.indexer.notify()
@@ -78,40 +88,26 @@ func (rt *Runtime) connect(here map[ids.PartitionID]ids.Epoch, all, first bool) 
 
 // changedViews returns the views that connect must visit, each after those that it reads. replaced has the views of an inventory whose entries end:
 // those among changed, their earlier compilations, and the dropped ones.
-func (rt *Runtime) changedViews(inv *inventory, all bool) (changed, replaced []*view) {
-	var readers []*view // the other views that read views
-	visited, remaining := map[ids.StreamID]bool{}, 0
-	for id, v := range rt.reg.views {
-		listed := inv.views[id]
-		if listed != nil {
-			remaining++
-		}
-		// A view that has failed stops its readers, and ships its stored state without targets.
-		if all || listed != v || !v.runs() || len(inv.parts[id].targets) != len(v.Targets)*len(v.Slots.Among(inv.primaries)) {
-			visited[id], changed = true, append(changed, v)
-		} else if len(v.Uses) > 0 {
-			readers = append(readers, v)
+func (rt *Runtime) changedViews(inv *inventory, removed []*view, all bool) (changed, replaced []*view) {
+	for _, v := range rt.reg.unsettled.list() {
+		if rt.reg.views[v.ID] == v {
+			changed = append(changed, v)
+		} else {
+			rt.reg.unsettled.removeIf(v, func() bool { return true })
 		}
 	}
-	if len(changed) > 0 {
-		slices.SortFunc(readers, compareViews)
-		for _, v := range readers {
-			if slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return visited[id] }) {
-				visited[v.ID], changed = true, append(changed, v)
-			}
-		}
-		slices.SortFunc(changed, compareViews)
+	if all {
+		changed = slices.Collect(maps.Values(rt.reg.views))
 	}
+	changed = rt.reg.withReaders(changed)
 	for _, v := range changed {
 		if listed := inv.views[v.ID]; listed != nil {
 			replaced = append(replaced, listed)
 		}
 	}
-	if remaining < len(inv.views) {
-		for id, v := range inv.views {
-			if rt.reg.views[id] == nil {
-				replaced = append(replaced, v)
-			}
+	for _, v := range removed {
+		if rt.reg.views[v.ID] == nil && inv.views[v.ID] != nil {
+			replaced = append(replaced, v)
 		}
 	}
 	return changed, replaced
@@ -304,6 +300,16 @@ func (rt *Runtime) checkInventory() {
 		!sameElements(got.targets, want.targets) || !sameElements(got.groups, want.groups) || !sameElements(got.derived, want.derived) ||
 		!sameElements(got.outputs, want.outputs) || !sameElements(outs, want.outputs) || !maps.EqualFunc(got.byStream, want.byStream, sameReaders) {
 		invariants.Failed("views: the inventory at index %d differs from what runs", rt.reg.state.Index)
+	}
+	whole := &registry{inputs: rt.inputs, views: rt.reg.views, readers: rt.reg.readers, irreplaceable: map[ids.StreamID]bool{}}
+	if whole.classify(want.byAge); !maps.Equal(got.irreplaceable, whole.irreplaceable) {
+		invariants.Failed("views: the irreplaceable views at index %d are %v, want %v", rt.reg.state.Index, got.irreplaceable, whole.irreplaceable)
+	}
+	if len(rt.reg.views) != len(rt.reg.state.Views) || slices.ContainsFunc(rt.reg.state.Views, func(def *internalv1.ViewDef) bool {
+		v := rt.reg.views[ids.StreamID(def.Id)]
+		return v == nil || v.assigned != def || v.InputsChanged(rt.reg.state, def, rt.reg.streams) || v.inheriting.Load() != catalog.IsHeir(def)
+	}) {
+		invariants.Failed("views: the views at index %d differ from their definitions", rt.reg.state.Index)
 	}
 }
 

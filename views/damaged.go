@@ -77,19 +77,20 @@ func (rp *Repairer) isolateDamage(found []storage.DamagedRange) []*damagedRange 
 	if rp.ranges.Store(&ranges); len(changed) > 0 {
 		rp.ship.Follower().DropDamaged()
 	}
-	reload := false
+	var reload []*view
 	for _, v := range rp.reg.views {
-		v.reload = v.metDamage()
-		for _, r := range changed {
-			v.reload = v.reload || slices.ContainsFunc(v.Slots.Among(rp.all.Load().primaries), func(p ids.PartitionID) bool { return r.Covers(v.ID, p) })
+		covered := func(r *damagedRange) bool {
+			return slices.ContainsFunc(v.Slots.Among(rp.all.Load().primaries), func(p ids.PartitionID) bool { return r.Covers(v.ID, p) })
 		}
-		reload = reload || v.reload
+		if v.metDamage() || slices.ContainsFunc(changed, covered) {
+			reload = append(reload, v)
+		}
 	}
 	if len(changed) > 0 && len(ranges) == 0 && rp.reg.state != nil {
 		rp.loader.dropOrphans() // the damage may have interrupted it at the start
 	}
-	if reload && !rp.reg.stopped {
-		rp.loader.reloadViews()
+	if len(reload) > 0 && !rp.reg.stopped {
+		rp.loader.reloadViews(reload)
 	}
 	return ranges
 }

@@ -18,6 +18,10 @@ import (
 type fence struct {
 	tick atomic.Uint64
 
+	// The definitions that layoutMark covers.
+	streams catalog.Subset[*internalv1.StreamDef]
+	views   catalog.Subset[*internalv1.ViewDef]
+
 	mu         sync.Mutex
 	layout     uint64 // the layoutMark of the newest state
 	needed     uint64 // Raft index at which that last changed
@@ -27,10 +31,13 @@ type fence struct {
 
 // layoutMark returns a hash that changes whenever the cluster or a stream gains partitions, a stream gets other time rules, or a patch or a
 // replacement that inherits state gets its tick. Several commands can have the same tick, so the hash covers each object.
-func layoutMark(st *internalv1.ClusterState) uint64 {
+func (f *fence) layoutMark(st *internalv1.ClusterState) uint64 {
 	mark := uint64(st.PartitionCount)
 	add := func(object, tick uint64) { mark = maphash.Comparable(markSeed, [...]uint64{mark, object, tick}) }
-	for _, s := range st.Streams {
+	hasHistory := func(s *internalv1.StreamDef) bool {
+		return len(s.Stream.EarlierTimeRules)+len(s.Stream.Topic.GetExtents()) > 0
+	}
+	for _, s := range f.streams.Of(st.Streams, hasHistory) {
 		for _, r := range s.Stream.EarlierTimeRules {
 			add(s.Stream.Id, r.LastTick)
 		}
@@ -38,7 +45,7 @@ func layoutMark(st *internalv1.ClusterState) uint64 {
 			add(s.Stream.Id, e.AfterTick)
 		}
 	}
-	for _, v := range st.Views {
+	for _, v := range f.views.Of(st.Views, func(v *internalv1.ViewDef) bool { return v.PatchedTick != 0 || catalog.IsHeir(v) }) {
 		if v.PatchedTick != 0 {
 			add(v.Id, v.PatchedTick)
 		}
@@ -60,7 +67,7 @@ func (rt *Runtime) Announce(st *internalv1.ClusterState) {
 }
 
 func (f *fence) announce(st *internalv1.ClusterState) {
-	now := layoutMark(st)
+	now := f.layoutMark(st)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now != f.layout {

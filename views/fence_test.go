@@ -13,7 +13,7 @@ func TestFenceHoldsForEachPatchOfATick(t *testing.T) {
 	f.announce(st)
 	f.advance(10, st.Index)
 
-	st.Index, st.Views[1].PatchedTick = 2, 11
+	st.Index, st.Views = 2, []*internalv1.ViewDef{st.Views[0], {Id: 2, PatchedTick: 11}}
 	f.announce(st)
 	if f.advance(20, 0); f.limit() != 10 {
 		t.Errorf("before the second patch is configured, the fence is at tick %d, want 10", f.limit())

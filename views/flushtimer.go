@@ -32,6 +32,7 @@ func (p *flushPacer) adjust(since time.Duration) {
 // flushTimer decides when one target's changes are old enough for a flush. target.mu guards it, except for soon and idle.
 type flushTimer struct {
 	pacer     *flushPacer
+	view      *view
 	dirtyFrom time.Time     // of the oldest change that is not stored; zero if there is none
 	took      time.Duration // the duration of the last flush
 	loading   bool          // a table is being loaded, and is flushed as late as slowestFlushes allows
@@ -43,8 +44,14 @@ type flushTimer struct {
 func (f *flushTimer) touch() {
 	if f.clean() {
 		f.dirtyFrom = time.Now()
-		f.idle.Store(false)
+		f.endIdle()
 	}
+}
+
+// endIdle makes the periodic work visit the target again.
+func (f *flushTimer) endIdle() {
+	f.idle.Store(false)
+	f.view.activate()
 }
 
 // clean reports whether all changes are stored.
@@ -65,6 +72,6 @@ func (f *flushTimer) maxAge(backfilling bool) time.Duration {
 // flushed records the end of a flush.
 func (f *flushTimer) flushed(began time.Time) {
 	f.dirtyFrom, f.took, f.loading = time.Time{}, time.Since(began), false
-	f.idle.Store(false)
+	f.endIdle()
 	f.pacer.spent.Add(int64(f.took))
 }

@@ -183,7 +183,9 @@ func (g *group) refresh() {
 	for _, w := range g.waiters {
 		until = min(until, w.tick)
 	}
-	g.restsUntil.Store(uint64(until))
+	if was := ids.Tick(g.restsUntil.Swap(uint64(until))); was == maxTick && until != maxTick {
+		g.view.activate()
+	}
 	g.asked = false
 	g.mu.Unlock()
 	g.wake(wake)
@@ -191,6 +193,9 @@ func (g *group) refresh() {
 
 // rests tells whether the group needn't be refreshed as long as no partition has closed more than a tick.
 func (g *group) rests(closed ids.Tick) bool { return ids.Tick(g.restsUntil.Load()) > closed }
+
+// restsIndefinitely reports whether only a source can give the group work.
+func (g *group) restsIndefinitely() bool { return ids.Tick(g.restsUntil.Load()) == maxTick }
 
 // advance brings the frontier up to what the sources' partitions have closed, and the stages have put out. Called with mu held.
 func (g *group) advance() progress.Effects[delivery] {
@@ -246,6 +251,17 @@ func (g *group) showOutput(src int) {
 func (g *group) catchUp() {
 	g.asked = true
 	if g.restsUntil.Swap(0) != 0 { // before the sources are looked at: what they do from here on makes the runtime's loop look at the group again
+		g.view.activate()
+		g.wake(g.follow(g.advance()))
+	}
+}
+
+// observe is catchUp for a caller that only reports the frontier. It does not end an indefinite rest, so a dormant view stays dormant. Called with
+// mu held.
+func (g *group) observe() {
+	if !g.restsIndefinitely() {
+		g.catchUp()
+	} else if g.state.Done() < g.rt.closed.Highest() {
 		g.wake(g.follow(g.advance()))
 	}
 }

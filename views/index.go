@@ -19,17 +19,28 @@ import (
 // retainedIndex marks the ID of an index that has no definition in the catalog.
 const retainedIndex = 1 << 63
 
-// configureIndexes sets the indexes of all views. A join's plan is fixed, so its relation retains an index that DROP INDEX has removed from the
-// catalog. Called with registry.mu held.
-func (rt *Runtime) configureIndexes(st *internalv1.ClusterState) {
-	probed := map[ids.StreamID][][]int{}
-	for _, def := range st.Views {
-		for _, p := range rt.reg.views[ids.StreamID(def.Id)].indexProbes() {
-			probed[p.Right.InputView] = append(probed[p.Right.InputView], p.Index)
+// configureIndexes sets the indexes of the views with some definitions, and of the inputs of views that were added or removed. A join's plan is
+// fixed, so its relation retains an index that DROP INDEX has removed from the catalog. Called with registry.mu held.
+func (rt *Runtime) configureIndexes(defs []*internalv1.ViewDef, replaced []*view) {
+	touched := map[ids.StreamID]bool{}
+	for _, def := range defs {
+		touched[ids.StreamID(def.Id)] = true
+	}
+	for _, v := range replaced {
+		for _, p := range v.indexProbes() {
+			touched[p.Right.InputView] = true
 		}
 	}
-	for _, def := range st.Views {
-		if id := ids.StreamID(def.Id); rt.reg.views[id].setIndexes(def, probed[id]) {
+	for id := range touched {
+		var probed [][]int
+		for _, reader := range rt.reg.readers[id] {
+			for _, p := range reader.indexProbes() {
+				if p.Right.InputView == id {
+					probed = append(probed, p.Index)
+				}
+			}
+		}
+		if v := rt.reg.views[id]; v != nil && v.setIndexes(v.assigned, probed) {
 			rt.indexer.notify()
 		}
 	}

@@ -38,6 +38,8 @@ type inheritance struct {
 	transfers runningTransfers
 
 	// guarded by registry.mu
+	heirs, patches catalog.Subset[*internalv1.ViewDef]
+
 	replacements []*view
 	patched      []*view                           // those whose patch exists
 	states       map[viewPartition]*inheritedState // by the replacement's ID
@@ -52,16 +54,17 @@ type inheritanceLoader interface {
 
 // configure applies a state whose views have been compiled. Called with registry.mu held, before any group can pass the tick of a new replacement.
 func (s *inheritance) configure(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
-	stops := map[ids.StreamID]ids.Tick{}
+	before, stops := s.replacements, map[ids.StreamID]ids.Tick{}
 	s.replacements = nil
-	for _, def := range st.Views {
+	for _, def := range s.heirs.Of(st.Views, catalog.IsHeir) {
 		v := s.reg.views[ids.StreamID(def.Id)]
-		if v.inheriting.Store(catalog.IsHeir(def)); v.inheriting.Load() {
-			s.replacements, stops[v.Predecessor] = append(s.replacements, v), v.Created
-		}
+		s.replacements, stops[v.Predecessor] = append(s.replacements, v), v.Created
 	}
-	for id, v := range s.reg.views {
-		v.stopAt.Store(uint64(stops[id]))
+	for _, v := range slices.Concat(before, s.replacements) {
+		v.inheriting.Store(catalog.IsHeir(catalog.ViewByID(st, uint64(v.ID))))
+		if old := s.reg.views[v.Predecessor]; old != nil {
+			old.stopAt.Store(uint64(stops[old.ID]))
+		}
 	}
 	for k, state := range s.states {
 		_, primary := here[k.p]
@@ -158,10 +161,10 @@ func (s *inheritance) survey() *inheritanceRound {
 				s.surveyPartition(r, v, p)
 			}
 		}
-	}
-	for _, g := range s.reg.groups {
-		if stop := g.snapshotTick(); stop != maxTick {
-			r.stopped[g] = stop
+		for _, g := range v.rt.all.Load().parts[v.Predecessor].groups {
+			if stop := g.snapshotTick(); stop != maxTick {
+				r.stopped[g] = stop
+			}
 		}
 	}
 	return r

@@ -30,12 +30,13 @@ type inventory struct {
 	byStream   map[ids.StreamID][][]*source.Source // that read a stream's log, by partition
 	byAge      []*view                             // in the order of their created_tick
 
-	irreplaceable map[ids.StreamID]bool // see irreplaceableViews
+	irreplaceable map[ids.StreamID]bool // see registry.classify
 	held          []*heldTarget         // none of them is in targets
 }
 
-// viewParts is the targets and sources of one view.
+// viewParts is the targets, groups and sources of one view.
 type viewParts struct {
+	groups  []*group // in the order of the stages
 	targets map[targetKey]*target
 	sources map[sourceKey]*source.Source
 }
@@ -72,11 +73,14 @@ func (inv *inventory) createdAfter(tick ids.Tick) []*view {
 
 // partsOf returns what runs of a view in some partitions. Called with mu held.
 func (r *registry) partsOf(v *view, primaries []ids.PartitionID) viewParts {
-	out := viewParts{map[targetKey]*target{}, map[sourceKey]*source.Source{}}
+	out := viewParts{targets: map[targetKey]*target{}, sources: map[sourceKey]*source.Source{}}
 	for _, plan := range v.Targets {
 		for _, p := range v.Slots.Among(primaries) {
-			if k := (targetKey{v.ID, plan.Index, p}); r.targets[k] != nil {
-				out.targets[k] = r.targets[k]
+			k := targetKey{v.ID, plan.Index, p}
+			if t := r.targets[k]; t != nil {
+				if out.targets[k] = t; t.group != nil && !slices.Contains(out.groups, t.group) {
+					out.groups = append(out.groups, t.group)
+				}
 			}
 		}
 	}
@@ -102,13 +106,12 @@ func emptyInventory(st *internalv1.ClusterState, primaries []ids.PartitionID) *i
 // publish makes an inventory the current one. Called with registry.mu held.
 func (rt *Runtime) publish(st *internalv1.ClusterState, inv *inventory) {
 	inv.state, inv.next = st, ids.StreamID(st.NextObjectId)
-	inv.irreplaceable, inv.held = rt.reg.irreplaceableViews(), rt.recovery.listHeld()
+	inv.irreplaceable, inv.held = rt.reg.irreplaceable, rt.recovery.listHeld()
 	for p := range ids.PartitionID(len(st.Partitions)) {
 		if rt.reg.replicaHere(p) {
 			rt.stored[p] = true
 		}
 	}
-	rt.store.Isolate(slices.Sorted(maps.Keys(inv.irreplaceable)))
 	rt.all.Store(inv)
 	rt.ship.ExpireStatus()
 	rt.recovery.publishNeeds(st)

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -10,26 +11,45 @@ import (
 	"github.com/millrace/millrace/views/source"
 )
 
-// irreplaceableViews returns the views whose state counts as data, because computing it again may not give the same result. A view that
-// restarts makes the views over it restart too, so the inputs of such a view are included. Called with mu held.
-func (r *registry) irreplaceableViews() map[ids.StreamID]bool {
-	out := map[ids.StreamID]bool{}
-	var add func(v *view)
-	add = func(v *view) {
-		if v == nil || out[v.ID] || !retains(r.inputs, v) {
-			return
-		}
-		out[v.ID] = true
-		for _, id := range v.Uses {
-			add(r.views[id])
-		}
-	}
-	for _, v := range r.views {
-		if losesByRestart(r.inputs, v.View) || needsInputHistory(v) {
-			add(v)
+// classify updates the set of irreplaceable views after some views have been added, removed or changed, and reports whether it has changed. The
+// state of such a view counts as data, because computing it again may not give the same result. A view that restarts makes the views over it restart
+// too, so the inputs of such a view are included. Called with mu held.
+func (r *registry) classify(changed []*view) bool {
+	stale := map[ids.StreamID]bool{}
+	for todo := slices.Clone(changed); len(todo) > 0; todo = todo[1:] {
+		stale[todo[0].ID] = true
+		for _, id := range todo[0].Uses {
+			if input := r.views[id]; input != nil && !stale[id] {
+				stale[id], todo = true, append(todo, input)
+			}
 		}
 	}
-	return out
+	now := map[ids.StreamID]bool{}
+	var is func(v *view) bool
+	is = func(v *view) bool {
+		if !stale[v.ID] {
+			return r.irreplaceable[v.ID]
+		}
+		if _, known := now[v.ID]; !known {
+			now[v.ID] = retains(r.inputs, v) && (losesByRestart(r.inputs, v.View) || needsInputHistory(v) || slices.ContainsFunc(r.readers[v.ID], is))
+		}
+		return now[v.ID]
+	}
+	maps.DeleteFunc(stale, func(id ids.StreamID, _ bool) bool {
+		return (r.views[id] != nil && is(r.views[id])) == r.irreplaceable[id]
+	})
+	if len(stale) == 0 {
+		return false
+	}
+	r.irreplaceable = maps.Clone(r.irreplaceable)
+	for id := range stale {
+		if now[id] {
+			r.irreplaceable[id] = true
+		} else {
+			delete(r.irreplaceable, id)
+		}
+	}
+	return true
 }
 
 // needsInputHistory reports whether a view's result depends on earlier rows of a table or view, which a restart would not see.
@@ -103,12 +123,7 @@ func (r *registry) restartLoses(v *graph.View) bool {
 	if losesByRestart(r.inputs, v) {
 		return true
 	}
-	for _, o := range r.views { // views over views are made later: this ends
-		if slices.Contains(o.Uses, v.ID) && r.restartLoses(o.View) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.readers[v.ID], func(reader *view) bool { return r.restartLoses(reader.View) })
 }
 
 // historyMatters reports whether the result of a view, or of a view over it, depends on the order in which rows arrived. The caller holds mu.
@@ -116,12 +131,7 @@ func (r *registry) historyMatters(v *view) bool {
 	if v.Plan.DependsOnHistory() && v.Def.Alert == nil {
 		return true
 	}
-	for _, o := range r.views {
-		if slices.Contains(o.Uses, v.ID) && r.historyMatters(o) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.readers[v.ID], r.historyMatters)
 }
 
 func (r *registry) mayRecompute(v *view) bool {

@@ -44,9 +44,11 @@ func (rt *Runtime) loop(ctx context.Context) {
 				rt.reap()
 			}
 			inv, closed := rt.all.Load(), rt.closed.Highest()
-			for _, g := range inv.groups {
-				if !g.plan.Derived && !g.rests(closed) {
-					g.refresh()
+			for _, v := range rt.active.list() {
+				for _, g := range inv.parts[v.ID].groups {
+					if !g.plan.Derived && !g.rests(closed) {
+						g.refresh()
+					}
 				}
 			}
 			rouse := time.Since(roused) >= derivedRest

@@ -49,8 +49,8 @@ func (inv *inventory) lacksReader(st *internalv1.ClusterState, log ids.StreamID)
 	inLog := func(input uint64) bool {
 		return ids.StreamID(cmp.Or(catalog.StreamByID(st, input).GetStream().GetLog(), input)) == log
 	}
-	return slices.ContainsFunc(st.Views, func(def *internalv1.ViewDef) bool {
-		return inv.views[ids.StreamID(def.Id)] == nil && slices.ContainsFunc(depgraph.InputsOf(def), inLog)
+	return slices.ContainsFunc(catalog.Changes(inv.state.GetViews(), st.Views), func(c catalog.Change[*internalv1.ViewDef]) bool {
+		return c.Old == nil && slices.ContainsFunc(depgraph.InputsOf(c.New), inLog)
 	})
 }
 

@@ -25,8 +25,8 @@ func (s *inheritance) configurePatches(st *internalv1.ClusterState) {
 		v.patch = nil
 	}
 	s.patched = nil
-	for _, def := range st.Views {
-		if !catalog.IsPatch(def) || def.PatchedTick == 0 {
+	for _, def := range s.patches.Of(st.Views, catalog.IsPatch) {
+		if def.PatchedTick == 0 {
 			continue
 		}
 		patch := s.reg.views[ids.StreamID(def.Id)]

@@ -42,10 +42,10 @@ type failure struct {
 }
 
 // setPause sets the view's pause. It inherits that of an input, and above all one that has released its own input.
-func (v *view) setPause(views map[ids.StreamID]*view) {
+func (v *view) setPause(views func(ids.StreamID) *view) {
 	v.pause.def, v.resumed = v.Def.Pause, v.Def.Run > 0
 	for _, id := range v.Uses {
-		up := views[id]
+		up := views(id)
 		if up == nil {
 			continue
 		}

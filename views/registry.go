@@ -12,7 +12,7 @@ import (
 )
 
 // registry holds the views, sources, targets and groups that run on this node, and the cluster state from which they were created. Only
-// Runtime adds and removes them. Its methods require mu, except for nameOf.
+// Runtime adds and removes them. Its methods require mu, except for nameOf. unsettled has its own lock.
 type registry struct {
 	// immutable
 	self   ids.NodeID
@@ -22,15 +22,60 @@ type registry struct {
 	state   *internalv1.ClusterState
 	streams map[ids.StreamID]*internalv1.StreamDef // of state
 	views   map[ids.StreamID]*view
+	readers map[ids.StreamID][]*view // the views that read a view directly, in the order of their IDs
 	sources map[sourceKey]*source.Source
 	targets map[targetKey]*target // each is in one of groups, unless its view has failed
 	groups  []*group
 	stopped bool
+
+	irreplaceable map[ids.StreamID]bool // see classify; immutable
+
+	unsettled viewSet // the views that connect must visit: those that are new, lack targets, have failed or are to restart
+}
+
+// add adds a compiled view.
+func (r *registry) add(v *view) {
+	r.views[v.ID] = v
+	for _, id := range v.Uses {
+		if at, listed := slices.BinarySearchFunc(r.readers[id], v, compareIDs); !listed {
+			r.readers[id] = slices.Insert(r.readers[id], at, v)
+		}
+	}
+	r.unsettled.add(v)
+}
+
+// remove removes a view that has been taken down.
+func (r *registry) remove(v *view) {
+	delete(r.views, v.ID)
+	for _, id := range v.Uses {
+		if r.readers[id] = slices.DeleteFunc(r.readers[id], func(reader *view) bool { return reader == v }); len(r.readers[id]) == 0 {
+			delete(r.readers, id)
+		}
+	}
+}
+
+// withReaders returns some views and all views above them, each once and after those that it reads.
+func (r *registry) withReaders(views []*view) (all []*view) {
+	seen := make(map[*view]bool, len(views))
+	add := func(views []*view) {
+		for _, v := range views {
+			if !seen[v] {
+				seen[v], all = true, append(all, v)
+			}
+		}
+	}
+	add(views)
+	for i := 0; i < len(all); i++ {
+		add(r.readers[all[i].ID])
+	}
+	slices.SortFunc(all, compareViews)
+	return all
 }
 
 // published is what Configure publishes for the goroutines that do not hold registry.mu.
 type published struct {
 	all       atomic.Pointer[inventory]
+	active    viewSet     // the views that are not dormant
 	switching atomic.Bool // some view reads one that is being widened
 	latest    atomic.Pointer[internalv1.ClusterState]
 	announced atomic.Pointer[internalv1.ClusterState] // by Announce; latest may be older

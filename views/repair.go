@@ -62,7 +62,7 @@ type Repairer struct {
 // viewLoader applies a change of the damaged ranges to the running views. It is called with registry.mu held.
 type viewLoader interface {
 	dropOrphans()
-	reloadViews()
+	reloadViews([]*view)
 }
 
 func (u viewPartition) location() damage.Location {

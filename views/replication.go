@@ -82,7 +82,8 @@ func (t *target) quiet() (ids.Tick, bool) {
 	}
 	t.group.mu.Lock()
 	defer t.group.mu.Unlock()
-	return max(t.applied, t.group.doneOf(t)), true
+	t.group.observe()
+	return max(t.applied, t.group.state.DoneOf(t.at)), true
 }
 
 // BackgroundPart implements shipping.Target.

@@ -56,6 +56,7 @@ func (rt *Runtime) wantRestart(v *view) {
 	if v.restarting.Swap(true) {
 		return
 	}
+	rt.reg.unsettled.add(v)
 	if rt.restarts.request == nil || v.StartNow || v.Irreproducible && !v.inheriting.Load() || v.endsAt.Load() != 0 {
 		rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that are no longer retained; drop it and create it again", v.Name))
 		return

@@ -83,7 +83,8 @@ type Runtime struct {
 	ranges      sync.Pool // of *record.Delta; see shuffle.Part.Rows
 
 	// guarded by registry.mu
-	stored map[ids.PartitionID]bool // partitions that have, or may have, state here
+	switches switches
+	stored   map[ids.PartitionID]bool // partitions that have, or may have, state here
 }
 
 type viewPartition struct {
@@ -157,6 +158,7 @@ func (rt *Runtime) createParts(d Deps) {
 	pub, reg := &rt.published, &rt.reg
 	rt.reg = registry{
 		self: rt.cfg.NodeID, inputs: rt.inputs,
+		streams: map[ids.StreamID]*internalv1.StreamDef{}, readers: map[ids.StreamID][]*view{}, irreplaceable: map[ids.StreamID]bool{},
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{},
 	}
 	rt.usage.cfg = &rt.cfg
@@ -299,17 +301,11 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			requests := rt.durability.requests.Load()
 			refresh := turn%32 == 0 || requests != served
 			served = requests
-			all := refresh || rt.switching.Load()
-			for _, t := range rt.all.Load().targets {
-				if !all && t.timer.idle.Load() && !t.view.Failed() {
-					continue
-				}
-				if err := t.house(now, refresh); err != nil {
-					rt.failView(t.view, err)
-				}
+			for _, v := range rt.active.list() {
+				v.house(now, refresh, turn%8 == 0)
 			}
 			if turn%8 == 0 {
-				rt.restScratch(now)
+				rt.memory.Buffers().Rest()
 			}
 			if rt.ship.Follower().TakeSyncRequest() || turn%4 == 0 && rt.switching.Load() { // a move or a swap waits for it
 				rt.durability.makeDurable()
@@ -380,6 +376,8 @@ func (rt *Runtime) failView(v *view, err error) {
 		return
 	}
 	if v.markFailed(err) {
+		rt.reg.unsettled.add(v)
+		v.activate()
 		rt.log.Error("a view has failed on this node", "view", v.Name, "error", err)
 		rt.events.requestRepair()
 		if v.metDamage() {

@@ -11,14 +11,10 @@ import (
 // views would need more memory for it than for their state, so the total is limited to ScratchBytes. Above that, a source allocates it for each
 // chunk, and a target after each large tick. Idle sources and targets free theirs.
 
-// restScratch makes the sources that haven't read for a while give back what they work in.
-func (rt *Runtime) restScratch(now time.Time) {
-	rt.memory.Buffers().Rest()
-	inv := rt.all.Load()
-	for _, v := range inv.views {
-		v.inputs.FreeIdle(now)
-	}
-	for _, s := range inv.sources() {
+// restScratch frees the scratch memory of the sources that have not read for a while.
+func (v *view) restScratch(parts viewParts, now time.Time) {
+	v.inputs.FreeIdle(now)
+	for _, s := range parts.sources {
 		s.FreeIdle(now)
 	}
 }

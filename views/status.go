@@ -1,7 +1,6 @@
 package views
 
 import (
-	"cmp"
 	"maps"
 	"math"
 	"slices"
@@ -40,17 +39,20 @@ type Status struct {
 }
 
 // Stats returns the statistics of every view over this node's partitions, ordered by view ID. A view's tick is the lowest of its partitions.
-func (s *Status) Stats() []*internalv1.ViewStats { return s.DetailedStats(0, 0) }
+func (s *Status) Stats() []*internalv1.ViewStats { return s.DetailedStats(0) }
 
 // DetailedStats is Stats with more options. For the view detail, it adds the size of each operator's state, for which it reads some of that
-// state. If only is not 0, it reports that view alone.
-func (s *Status) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewStats {
+// state. If only is not empty, it reports those views alone.
+func (s *Status) DetailedStats(detail ids.StreamID, only ...ids.StreamID) []*internalv1.ViewStats {
 	s.reg.mu.Lock()
 	var views []*view
-	if only == 0 {
+	if len(only) == 0 {
 		views = slices.Collect(maps.Values(s.reg.views))
-	} else if v := s.reg.views[only]; v != nil {
-		views = append(views, v)
+	}
+	for _, id := range only {
+		if v := s.reg.views[id]; v != nil {
+			views = append(views, v)
+		}
 	}
 	targets, sources := map[ids.StreamID][]*target{}, map[ids.StreamID][]*source.Source{}
 	for _, v := range views {
@@ -58,7 +60,7 @@ func (s *Status) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewStat
 		targets[v.ID], sources[v.ID] = slices.Collect(maps.Values(parts.targets)), slices.Collect(maps.Values(parts.sources))
 	}
 	s.reg.mu.Unlock()
-	slices.SortFunc(views, func(a, b *view) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(views, compareIDs)
 	out := make([]*internalv1.ViewStats, len(views))
 	for i, v := range views {
 		out[i] = v.stats(targets[v.ID], sources[v.ID], v.ID == detail)
@@ -261,7 +263,8 @@ func (t *target) addTo(st *internalv1.ViewStats, stage *internalv1.StageStats, p
 	done, queued := f.applied, uint64(0)
 	if t.group != nil { // else the view has failed
 		t.group.mu.Lock()
-		done = max(done, t.group.doneOf(t))
+		t.group.observe()
+		done = max(done, t.group.state.DoneOf(t.at))
 		queued = uint64(max(0, t.at.Queued()))
 		stage.QueuedBytes += queued
 		stage.Blocked = stage.Blocked || t.at.Blocked
@@ -357,7 +360,7 @@ func (rt *Runtime) Metrics() Metrics {
 
 // TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.
 func (s *Status) TakeKeyLoads() (out []*internalv1.KeyLoad) {
-	for _, v := range s.all.Load().views {
+	for _, v := range s.active.list() {
 		for _, src := range v.Sources {
 			load := v.inputs.TakeKeyLoad(src)
 			if load == nil {

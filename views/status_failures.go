@@ -30,8 +30,8 @@ func (f Failure) SetsAside() bool {
 
 // Failures returns the views that have failed on this node, and that the catalog has not paused.
 func (s *Status) Failures() (out []Failure) {
-	for _, v := range s.all.Load().views {
-		if f := v.failed.Load(); f != nil && v.pause.def == nil && !v.metDamage() {
+	for _, v := range s.reg.unsettled.list() {
+		if f := v.failed.Load(); f != nil && s.all.Load().views[v.ID] == v && v.pause.def == nil && !v.metDamage() {
 			tick := cmp.Or(ids.Tick(v.failedTick.Load()), s.closed.Highest())
 			tick += (progress.TickStep - tick%progress.TickStep) % progress.TickStep // a sub-tick belongs to the commit that follows it
 			out = append(out, Failure{Def: v.Def, Err: f.err, Since: f.at, Tick: tick, MemoryLimit: v.usage.MemoryLimit(), LargeKey: v.largeKey.Load()})

@@ -17,7 +17,7 @@ type PositionFunc func(p ids.PartitionID, log ids.StreamID, offset ids.Offset, t
 func StoredPositions(state storage.Reader, st *internalv1.ClusterState, visit PositionFunc) error {
 	streams, compiled := graph.StreamsByID(st), map[ids.StreamID]*graph.View{}
 	lookup := func(id ids.StreamID) (*graph.View, *string) { return compiled[id], nil }
-	for _, def := range graph.InputsFirst(st) {
+	for _, def := range graph.InputsFirst(st, st.Views) {
 		v, err := graph.Compile(def, streams, lookup, st)
 		if err != nil {
 			continue

@@ -72,7 +72,7 @@ func newTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) *tar
 		rt: rt, view: v, plan: plan, p: p,
 		ops:       operators{published: pub, budget: rt.memory, view: v, plan: plan, p: p, firstNew: rt.openTick()},
 		usage:     stateUsage{node: &rt.usage, view: v},
-		timer:     flushTimer{pacer: &rt.pacer},
+		timer:     flushTimer{pacer: &rt.pacer, view: v},
 		positions: positionTracker{published: pub, view: v, plan: plan, p: p, interval: rt.cfg.FlushInterval, releases: &rt.durability.requests},
 		output:    output{published: pub, cfg: &rt.cfg, durability: rt.durability, advanced: rt.events.output, view: v, plan: plan, p: p, since: time.Now()},
 	}
@@ -119,7 +119,7 @@ func (t *target) Run() bool {
 	}
 	t.ops.keepScratch(time.Now(), !t.closed && t.partial == 0)
 	t.ops.account.EndTurn()
-	t.timer.idle.Store(false)
+	t.timer.endIdle()
 	t.mu.Unlock()
 	if err != nil {
 		t.rt.failView(t.view, err)

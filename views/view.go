@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"github.com/millrace/millrace/catalog"
@@ -23,7 +24,6 @@ type view struct {
 	rt      *Runtime
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
 	wasHeld bool   // a target was held when the view was last taken down; guarded by registry.mu
-	reload  bool   // configure is to load it again; guarded by registry.mu
 	patch   *view  // the patch for the tick Patched, while it exists; guarded by registry.mu
 	inputs  *source.Set
 
@@ -54,15 +54,16 @@ type view struct {
 	tasks scheduler.Group // that wait
 
 	watchers watchers
+	activity activity
 
 	errors, late atomic.Int64 // counted here since the view runs in this process
 	stateMemory  atomic.Int64 // bytes; its part of Runtime.usage.total
 }
 
 // compileView compiles a definition over the views that it may read. It returns a view even with an error, which can then report the failure.
-func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef, views map[ids.StreamID]*view, st *internalv1.ClusterState) (*view, error) {
+func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef, views func(ids.StreamID) *view, st *internalv1.ClusterState) (*view, error) {
 	g, err := graph.Compile(def, streams, func(id ids.StreamID) (*graph.View, *string) {
-		up := views[id]
+		up := views(id)
 		if up == nil {
 			return nil, nil
 		}
@@ -88,6 +89,8 @@ func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID
 // compareViews orders views so that each follows those that it reads.
 func compareViews(a, b *view) int { return graph.Compare(a.View, b.View) }
 
+func compareIDs(a, b *view) int { return cmp.Compare(a.ID, b.ID) }
+
 // runs tells whether the view should run here: it hasn't failed, and isn't about to begin anew.
 func (v *view) runs() bool { return v.failed.Load() == nil && !v.restarting.Load() }
 
@@ -107,6 +110,9 @@ func (v *view) Restart() { v.rt.wantRestart(v) }
 
 // Watched implements source.Owner.
 func (v *view) Watched() bool { return v.watchers.any() }
+
+// Worked implements source.Owner.
+func (v *view) Worked() { v.activate() }
 
 // relationOwners returns the IDs of the roles that own relations, by the relation's name.
 func relationOwners(st *internalv1.ClusterState) map[string]uint64 {

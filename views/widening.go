@@ -18,23 +18,40 @@ import (
 // A view is widened by building a copy of it. service/replacer swaps the two once their rows are equal and the views that read the old one can
 // continue from the new one. This file provides the evidence for both.
 
+// switches is what noteWidenings keeps between two states. registry.mu guards it.
+type switches struct {
+	pending catalog.Subset[*internalv1.ViewDef] // replacements and patches
+	marked  []*view                             // the views that have one of the marks
+}
+
 // noteWidenings marks the copies that are being built, and the views that will switch to one. Called with registry.mu held.
 func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
-	widened := map[ids.StreamID]bool{}
-	for _, def := range st.Views {
-		pending := catalog.IsWiderCopy(def)
-		if rt.reg.views[ids.StreamID(def.Id)].pending.Store(pending); pending {
-			widened[ids.StreamID(def.Replaces)] = true
+	views := slices.Concat(rt.switches.marked, rt.inheritance.patched)
+	var widened []uint64
+	for _, def := range rt.switches.pending.Of(st.Views, func(def *internalv1.ViewDef) bool { return def.Replaces != 0 || catalog.IsPatch(def) }) {
+		if views = append(views, rt.reg.views[ids.StreamID(def.Id)]); catalog.IsWiderCopy(def) {
+			widened = append(widened, def.Replaces)
 		}
 	}
+	readers := map[*view]bool{}
+	for _, n := range depgraph.Of(st).Dependents(depgraph.Query, widened...) {
+		if v := rt.reg.views[ids.StreamID(n.ID)]; v != nil {
+			readers[v], views = true, append(views, v)
+		}
+	}
+	views = slices.DeleteFunc(views, func(v *view) bool { return rt.reg.views[v.ID] != v })
+	slices.SortFunc(views, compareIDs)
 	some := false
-	for _, def := range st.Views {
-		switches := len(widened) > 0 && slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return widened[ids.StreamID(id)] })
-		v := rt.reg.views[ids.StreamID(def.Id)]
-		switches = switches || v.swapsWhenSecured() || v.patch != nil
-		v.switching.Store(switches)
-		some = some || switches
-		if patching := v.patch != nil || v.Patch && switches; !v.patching.Swap(patching) && patching {
+	rt.switches.marked = nil
+	for _, v := range slices.Compact(views) {
+		pending, switching := catalog.IsWiderCopy(v.assigned), readers[v] || v.swapsWhenSecured() || v.patch != nil
+		v.pending.Store(pending)
+		if v.switching.Store(switching); pending || switching {
+			rt.switches.marked = append(rt.switches.marked, v)
+			v.activate()
+		}
+		some = some || switching
+		if patching := v.patch != nil || v.Patch && switching; !v.patching.Swap(patching) && patching {
 			rt.durability.patchDue.notify()
 		}
 	}

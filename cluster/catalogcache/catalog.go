@@ -47,7 +47,8 @@ type Snapshot struct {
 
 	Incomplete map[uint64]*internalv1.ViewDef // by the ID of a view whose result may lack keys: the view that sets them aside
 
-	checkedReads map[*internalv1.ViewDef][]*internalv1.CheckedRead // see setCheckedReads
+	derivedReads map[*internalv1.ViewDef][]*internalv1.CheckedRead // see checkedReads
+	subsets      *subsets
 
 	policies    map[string][]*sql.RowPolicy // by relation
 	policyViews map[uint64]*sql.Object
@@ -69,10 +70,10 @@ func New(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time) (*
 		}
 		return &c, nil
 	}
-	if d, ok := prev.diffTo(st); ok {
-		return prev.withDiff(st, d)
+	if prev == nil {
+		return derive(st, nil, clock)
 	}
-	return derive(st, prev, clock)
+	return prev.withChanges(st, clock)
 }
 
 // derive indexes all definitions of a state.
@@ -86,6 +87,7 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 		Objects: make(map[ids.StreamID]*sql.Object, len(st.Views)),
 		Members: membersOf(st),
 		Schemas: make(map[string]*internalv1.SchemaDef, len(st.Schemas)), indexes: map[string]bool{}, Keys: map[string]string{}, Time: clock,
+		derivedReads: map[*internalv1.ViewDef][]*internalv1.CheckedRead{}, subsets: &subsets{},
 	}
 	c.Types, c.typeIDs = make(map[string]*syntax.UserType, len(st.Types)), make(map[string]uint64, len(st.Types))
 	for _, t := range st.Types {
@@ -97,20 +99,30 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 		c.Schemas[s.Name] = s
 	}
 	c.Relations = sync.OnceValue(func() []pgcatalog.Relation { return c.Describe(nil) })
-	c.Referrers, c.Incomplete = referrersOf(st.Streams), c.indexIncomplete()
+	if err := c.add(definitions{st.Streams, st.Views, st.PlainViews}, prev); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// add derives the objects of some definitions that the maps lack, and then whatever depends on all objects. prev may be nil.
+func (c *Snapshot) add(defs definitions, prev *Snapshot) error {
+	c.Referrers, c.Incomplete = referrersOf(c.referring()), c.indexIncomplete()
+	for _, s := range defs.streams {
+		c.addStream(s, prev)
+	}
 	changelogs := map[uint64]string{}
-	for _, s := range st.Streams {
+	for _, s := range c.ChangeStreams() {
 		if !s.ForQueue {
 			changelogs[s.ChangelogOf] = s.Stream.Name
 		}
-		c.addStream(s, prev)
 	}
-	for _, v := range st.Views {
+	for _, v := range defs.views {
 		if err := c.addView(v, changelogs[v.Id], prev); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	for _, v := range st.PlainViews {
+	for _, v := range defs.plainViews {
 		if v.Policy != nil {
 			c.addPolicy(v)
 			continue
@@ -118,10 +130,14 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql, DependsOn: v.DependsOn,
 			Invoker: parser.ViewOptionsOf(v.Sql).Invoker}
 	}
-	c.remember()
-	c.rememberCalls()
-	c.setPrivileges(prev)
-	return c, nil
+	c.remember(defs)
+	c.rememberCalls(defs)
+	c.addDerivedReads(defs.views, prev)
+	if len(c.State.Access.GetRoles()) > 0 { // the policy then depends on the definitions too; see derived
+		prev = nil
+	}
+	c.setPolicy(prev)
+	return nil
 }
 
 func sequencesOf(st *internalv1.ClusterState) map[string]*internalv1.SequenceDef {
@@ -186,15 +202,6 @@ func keyNameOf(o *sql.Object) (string, bool) {
 	return syntax.StoredName(o.Schema, name), key != nil && !slices.ContainsFunc(o.Uniques, func(u sql.Unique) bool { return u.Primary })
 }
 
-// setPrivileges derives the checked reads and the policy after definitions have changed.
-func (c *Snapshot) setPrivileges(prev *Snapshot) {
-	c.setCheckedReads(prev)
-	if len(c.State.Access.GetRoles()) > 0 { // the policy then depends on the definitions too; see derived
-		prev = nil
-	}
-	c.setPolicy(prev)
-}
-
 // sameObjects tells whether two states have the same definitions, which never change.
 func sameObjects(a, b *internalv1.ClusterState) bool {
 	return slices.Equal(a.Streams, b.Streams) && slices.Equal(a.Views, b.Views) && slices.Equal(a.PlainViews, b.PlainViews) &&
@@ -219,31 +226,32 @@ func (c *Snapshot) setPolicy(prev *Snapshot) {
 }
 
 // remember tells views what the names in their texts mean that mean something else by now.
-func (c *Snapshot) remember() {
-	byID := sync.OnceValue(func() map[uint64]*sql.Object { // most catalogs have no such view
-		all := make(map[uint64]*sql.Object, len(c.ByName))
-		for _, o := range c.ByName {
-			all[o.ID] = o
-		}
-		return all
-	})
+func (c *Snapshot) remember(defs definitions) {
 	reads := func(o *sql.Object, then []*internalv1.Former) {
 		if o == nil || len(then) == 0 {
 			return
 		}
 		o.Reads = make(map[string]sql.Former, len(then))
 		for _, f := range then {
-			if read := byID()[f.Object]; read != nil {
+			if read := c.named(f.Object); read != nil {
 				o.Reads[f.Name] = sql.Former{Object: read, Columns: int(f.Columns)}
 			}
 		}
 	}
-	for _, v := range c.State.Views {
+	for _, v := range defs.views {
 		reads(c.Objects[ids.StreamID(v.Id)], v.Reads)
 	}
-	for _, v := range c.State.PlainViews {
+	for _, v := range defs.plainViews {
 		reads(c.PlainView(v), v.Reads)
 	}
+}
+
+// named returns the relation with an ID, or nil if there is none or it has no name.
+func (c *Snapshot) named(id uint64) *sql.Object {
+	if o := c.ByName[c.Graph.Node(id).Name]; o != nil && o.ID == id {
+		return o
+	}
+	return nil
 }
 
 // Hidden tells whether a view has no name now: it is to replace another one, or was replaced.
@@ -279,7 +287,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 		o = &sql.Object{Kind: syntax.ObjectView, ID: v.Id, Name: v.Name, Columns: SchemaOf(v.Columns), Key: p.Key, Plan: p, Width: catalog.ViewWidth(c.State, v)}
 	}
 	o.Name, o.Schema, o.Text, o.From = v.Name, c.schema(v.Name), v.Sql, from
-	o.Columns, o.DependsOn = SchemaOf(v.Columns), v.DependsOn
+	o.Columns, o.DependsOn, o.Reads = SchemaOf(v.Columns), v.DependsOn, nil
 	if v.Alert != nil {
 		o.Kind = syntax.ObjectAlert
 		o.Alert = AlertSettings(v.Alert)

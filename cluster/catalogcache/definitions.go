@@ -3,6 +3,7 @@ package catalogcache
 import (
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -56,19 +57,11 @@ func knownTypes(of string, columns []*millracev1.Column) error {
 	return nil
 }
 
-// added returns the definitions of st that was hasn't; those that stay are the same pointers.
-func added[T comparable](was, st []T) []T {
-	for len(was) > 0 && len(st) > 0 && was[0] == st[0] {
-		was, st = was[1:], st[1:]
-	}
-	old := make(map[T]bool, len(was))
-	for _, d := range was {
-		old[d] = true
-	}
-	var out []T
-	for _, d := range st {
-		if !old[d] {
-			out = append(out, d)
+// added returns the definitions of a list that were created or altered.
+func added[T catalog.Definition](old, now []T) (out []T) {
+	for _, c := range catalog.Changes(old, now) {
+		if c.New != nil {
+			out = append(out, c.New)
 		}
 	}
 	return out

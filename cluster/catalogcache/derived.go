@@ -43,7 +43,7 @@ func (c *Snapshot) derived() map[string]access.Derived {
 		if v.Table != 0 || Hidden(v) {
 			continue
 		}
-		reads := c.checkedReads[v]
+		reads := c.checkedReads(v)
 		all := sources(slices.DeleteFunc(slices.Clone(depgraph.InputsOf(v)), func(id uint64) bool { // the checked reads cover these
 			return slices.ContainsFunc(reads, func(r *internalv1.CheckedRead) bool { return r.Object == id && definers[r.Through].Name != "" })
 		}))

@@ -77,10 +77,8 @@ func (c *Snapshot) NamesOf(function uint64) map[string]sql.Former {
 			continue
 		}
 		for _, r := range f.Reads {
-			for _, o := range c.ByName {
-				if o.ID == r.Object {
-					out[r.Name] = sql.Former{Object: o, Columns: int(r.Columns)}
-				}
+			if o := c.named(r.Object); o != nil {
+				out[r.Name] = sql.Former{Object: o, Columns: int(r.Columns)}
 			}
 		}
 	}
@@ -119,8 +117,8 @@ func (c *Snapshot) Definer(id uint64) (_ access.Object, ok bool) {
 }
 
 // rememberCalls tells views which functions their texts mean whose names mean others by now: a materialized view goes on with those that it was planned with.
-func (c *Snapshot) rememberCalls() {
-	for _, v := range c.State.Views {
+func (c *Snapshot) rememberCalls(defs definitions) {
+	for _, v := range defs.views {
 		o := c.Objects[ids.StreamID(v.Id)]
 		if len(v.Calls) == 0 || o == nil {
 			continue
@@ -132,7 +130,7 @@ func (c *Snapshot) rememberCalls() {
 		}
 		o.Calls = byName(list)
 	}
-	for _, v := range c.State.PlainViews {
+	for _, v := range defs.plainViews {
 		var list []*syntax.Function
 		for _, r := range v.Reads {
 			at := slices.IndexFunc(c.State.Functions, func(f *internalv1.FunctionDef) bool { return f.Id == r.Object })

@@ -29,20 +29,27 @@ func (c *Snapshot) deriveReads(v *internalv1.ViewDef) []*internalv1.CheckedRead 
 	return r.Reads
 }
 
-// setCheckedReads derives the checked reads of the views whose definitions lack them.
-func (c *Snapshot) setCheckedReads(prev *Snapshot) {
-	c.checkedReads = map[*internalv1.ViewDef][]*internalv1.CheckedRead{}
-	if len(c.State.PlainViews)+len(c.State.Functions) == 0 {
+// addDerivedReads derives the checked reads of those views whose definitions lack them. prev may be nil.
+func (c *Snapshot) addDerivedReads(views []*internalv1.ViewDef, prev *Snapshot) {
+	if len(c.State.PlainViews) == 0 {
 		return
 	}
-	for _, v := range c.State.Views {
-		reads, known := v.CheckedReads, len(v.CheckedReads) > 0
-		if !known && prev != nil {
-			reads, known = prev.checkedReads[v]
+	for _, v := range views {
+		if len(v.CheckedReads) > 0 || !c.ReadsPlainView(depgraph.InputsOf(v)) {
+			continue
 		}
-		if !known && c.ReadsPlainView(depgraph.InputsOf(v)) {
-			reads = c.deriveReads(v)
+		if prev != nil && prev.derivedReads[v] != nil {
+			c.derivedReads[v] = prev.derivedReads[v]
+		} else {
+			c.derivedReads[v] = c.deriveReads(v)
 		}
-		c.checkedReads[v] = reads
 	}
+}
+
+// checkedReads returns ViewDef.CheckedReads for a view of any release.
+func (c *Snapshot) checkedReads(v *internalv1.ViewDef) []*internalv1.CheckedRead {
+	if len(v.CheckedReads) > 0 && len(c.State.PlainViews)+len(c.State.Functions) > 0 {
+		return v.CheckedReads
+	}
+	return c.derivedReads[v]
 }

@@ -16,10 +16,7 @@ import (
 // indexIncomplete maps each relation whose rows may lack keys, through any number of views and changelogs, to the view that sets them aside.
 // It returns nil if there is none.
 func (c *Snapshot) indexIncomplete() (out map[uint64]*internalv1.ViewDef) {
-	for _, def := range c.State.Views {
-		if def.Incomplete == "" {
-			continue
-		}
+	for _, def := range c.incompleteViews() {
 		if out == nil {
 			out = map[uint64]*internalv1.ViewDef{}
 		}
@@ -34,8 +31,8 @@ func (c *Snapshot) indexIncomplete() (out map[uint64]*internalv1.ViewDef) {
 // PausedReaders returns the paused views that hold the records of a stream: those that read it, and the paused inputs of those that read it.
 func (c *Snapshot) PausedReaders(stream uint64) (out []*internalv1.ViewDef) {
 	var readers map[uint64]bool
-	for _, def := range c.State.Views {
-		if def.Pause == nil || def.Pause.Released {
+	for _, def := range c.PausedViews() {
+		if def.Pause.Released {
 			continue
 		}
 		if readers == nil {

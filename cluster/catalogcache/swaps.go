@@ -14,8 +14,9 @@ import (
 
 // Predecessor returns the view that a view has replaced, or nil if there was none or it has been dropped.
 func (c *Snapshot) Predecessor(id uint64) *internalv1.ViewDef {
-	if at := slices.IndexFunc(c.State.Views, func(v *internalv1.ViewDef) bool { return v.ReplacedBy == id }); at >= 0 {
-		return c.State.Views[at]
+	hidden := c.HiddenViews()
+	if at := slices.IndexFunc(hidden, func(v *internalv1.ViewDef) bool { return v.ReplacedBy == id }); at >= 0 {
+		return hidden[at]
 	}
 	return nil
 }

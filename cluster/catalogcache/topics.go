@@ -123,5 +123,5 @@ func (c *Snapshot) LogsOf(kind plan.ScanKind, object uint64) map[uint64]bool {
 
 // HasTopic reports whether Kafka clients read a view as a topic.
 func (c *Snapshot) HasTopic(view uint64) bool {
-	return slices.ContainsFunc(c.State.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Topic.GetLaneOf() == view })
+	return slices.ContainsFunc(c.Lanes(), func(s *internalv1.StreamDef) bool { return s.Stream.Topic.GetLaneOf() == view })
 }

@@ -33,7 +33,7 @@ type Topics struct {
 // Configure selects the change logs that this node writes: those of views that Kafka clients read, in the partitions whose primary is here.
 func (t *Topics) Configure(c *catalogcache.Snapshot) {
 	wanted := map[Place]Source{}
-	for _, s := range c.State.Streams {
+	for _, s := range c.Lanes() {
 		view := c.Objects[ids.StreamID(s.Stream.Topic.GetLaneOf())]
 		if view == nil {
 			continue

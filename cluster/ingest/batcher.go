@@ -5,8 +5,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/formats"
@@ -20,7 +22,8 @@ type batcher struct {
 	mu      sync.Mutex
 	queues  map[ids.StreamID]*queue
 	parsers map[ids.StreamID]*parsers
-	spread  atomic.Uint32 // round robin for records without a key
+	streams []*internalv1.StreamDef // of the last call of configure
+	spread  atomic.Uint32           // round robin for records without a key
 }
 
 // parsers pools what reads the records of one schema of a stream.
@@ -154,6 +157,10 @@ func (b *batcher) queue(def *streamv1.Stream) *queue {
 func (b *batcher) configure(c *catalogcache.Snapshot) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	was := b.streams
+	if b.streams = c.State.Streams; !catalog.HasDropped(was, b.streams) {
+		return
+	}
 	for id := range b.queues {
 		if c.Streams[id] == nil {
 			delete(b.queues, id)

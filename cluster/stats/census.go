@@ -21,6 +21,8 @@ type Census struct {
 	Records map[uint64]uint64 // the number that each stream retains
 	Views   map[uint64]*ViewTotals
 	Missing int // the number of partitions for which no node has answered
+
+	scope []uint64 // see Within
 }
 
 // Removed describes the records that a stream has lost.
@@ -45,23 +47,46 @@ func CensusOf(c *catalogcache.Snapshot, nodes []*internalv1.StatsResponse) Censu
 	return census
 }
 
-// MayBeTrimmed is Trimmed, with every stream that the missing partitions could add to it.
-func (census Census) MayBeTrimmed(c *catalogcache.Snapshot) map[uint64]bool {
-	if census.Missing <= 0 {
-		return census.Trimmed
+// ScopeOf returns a value for StatsRequest.Objects: some objects, everything that they read, and the lanes of all these.
+func ScopeOf(c *catalogcache.Snapshot, objects ...uint64) (scope []uint64) {
+	for _, n := range c.Graph.Required(depgraph.Reads|depgraph.Calls, objects...) {
+		scope = append(scope, n.ID)
 	}
-	trimmed := map[uint64]bool{}
-	for id, def := range c.Streams {
-		s := def.Stream
-		trimmed[uint64(id)] = census.Trimmed[uint64(id)] || s.Truncated || s.RetentionUs > 0 || s.RetentionBytes > 0
+	owners := scope // sorted
+	for _, lane := range c.Lanes() {
+		if _, ok := slices.BinarySearch(owners, lane.Stream.Topic.LaneOf); ok {
+			scope = append(scope, lane.Stream.Id)
+		}
 	}
-	return trimmed
+	slices.Sort(scope)
+	return slices.Compact(scope)
 }
 
-// LostInputs returns the inputs of a view that have lost rows by a tick. trimmed has the streams that have.
-func LostInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool, tick uint64) (out []uint64) {
+// Within returns the census of a request whose Objects were the result of ScopeOf.
+func (census Census) Within(scope []uint64) Census {
+	census.scope = scope
+	return census
+}
+
+// Covers reports whether all partitions have answered for a stream.
+func (census Census) Covers(stream uint64) bool {
+	_, asked := slices.BinarySearch(census.scope, stream)
+	return census.Missing <= 0 && (asked || len(census.scope) == 0)
+}
+
+// MayBeTrimmed returns a function that looks a stream up in Trimmed. Unless the census covers the stream, it also returns true if the definition
+// allows records to be removed.
+func (census Census) MayBeTrimmed(c *catalogcache.Snapshot) func(stream uint64) bool {
+	return func(id uint64) bool {
+		s := c.Streams[ids.StreamID(id)].GetStream()
+		return census.Trimmed[id] || !census.Covers(id) && (s.GetTruncated() || s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0)
+	}
+}
+
+// LostInputs returns the inputs of a view that have lost rows by a tick. trimmed says whether a stream has.
+func LostInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed func(stream uint64) bool, tick uint64) (out []uint64) {
 	for _, id := range depgraph.InputsOf(def) {
-		lost := trimmed[id] || trimmed[c.Streams[ids.StreamID(id)].GetStream().GetLog()]
+		lost := trimmed(id) || trimmed(c.Streams[ids.StreamID(id)].GetStream().GetLog())
 		if input := c.Objects[ids.StreamID(id)]; input != nil {
 			retention := uint64(input.Plan.Retention)
 			lost = retention > 0 && OldestInput(c, id)+retention < tick

@@ -46,8 +46,17 @@ func (co *Collector) Local(ctx context.Context, req *internalv1.StatsRequest) (*
 		resp.Views = co.Views.DetailedStats(ids.StreamID(req.View), ids.StreamID(req.Only))
 		return resp, nil
 	}
+	streams, selected := c.State.Streams, []ids.StreamID(nil)
+	if len(req.Objects) > 0 {
+		streams = nil
+	}
+	for _, id := range req.Objects {
+		if selected = append(selected, ids.StreamID(id)); c.Streams[ids.StreamID(id)] != nil {
+			streams = append(streams, c.Streams[ids.StreamID(id)])
+		}
+	}
 	byStream := map[ids.StreamID]*internalv1.StreamStats{}
-	for _, s := range c.State.Streams {
+	for _, s := range streams {
 		st := &internalv1.StreamStats{Stream: s.Stream.Id}
 		byStream[ids.StreamID(s.Stream.Id)] = st
 		resp.Streams = append(resp.Streams, st)
@@ -97,7 +106,7 @@ func (co *Collector) Local(ctx context.Context, req *internalv1.StatsRequest) (*
 		}
 		resp.Partitions = append(resp.Partitions, &internalv1.PartitionStats{Partition: p.Id, EndBytes: bytes, Primary: true, Epoch: p.Epoch})
 	}
-	resp.Views = co.Views.DetailedStats(ids.StreamID(req.View), 0)
+	resp.Views = co.Views.DetailedStats(ids.StreamID(req.View), selected...)
 	resp.Connectors = co.Connectors.Status()
 	return resp, nil
 }

@@ -34,8 +34,9 @@ type Loss struct {
 
 // CensusFor asks all nodes for the census that Losses needs for a view.
 func (co *Collector) CensusFor(ctx context.Context, c *catalogcache.Snapshot, view uint64) Census {
-	nodes, _ := co.All(ctx, &internalv1.StatsRequest{InputsOf: view}, peers.AskTimeout)
-	return CensusOf(c, nodes)
+	scope := ScopeOf(c, view)
+	nodes, _ := co.All(ctx, &internalv1.StatsRequest{InputsOf: view, Objects: scope}, peers.AskTimeout)
+	return CensusOf(c, nodes).Within(scope)
 }
 
 // Losses returns what the direct inputs of a view may have lost by a tick. The census must be of a StatsRequest with InputsOf. Records can expire

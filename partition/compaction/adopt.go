@@ -34,6 +34,7 @@ type adoption struct {
 func (c *Compactor) adoptRows(ctx context.Context) {
 	next := map[adoption]uint64{} // the lowest hash of the keys that have yet to be copied
 	var again <-chan time.Time
+	var copying catalog.Subset[*internalv1.StreamDef] // the tables whose new partitions may lack rows
 	for {
 		select {
 		case <-ctx.Done():
@@ -42,7 +43,7 @@ func (c *Compactor) adoptRows(ctx context.Context) {
 		case <-again:
 		}
 		unfinished := map[adoption]uint64{}
-		for _, def := range c.copyingTables() {
+		for _, def := range copying.Of(c.cluster.Streams(), catalog.CopiesRows) {
 			c.driver.Each(func(hd replica.Handle) {
 				a := adoption{hd.ID(), ids.StreamID(def.Stream.Id), def.Widening.Attempt}
 				if from, err := c.adopt(ctx, hd, a, next[a]); err != nil {
@@ -57,16 +58,6 @@ func (c *Compactor) adoptRows(ctx context.Context) {
 			again = time.After(adoptPause)
 		}
 	}
-}
-
-// copyingTables returns the tables whose new partitions may lack rows.
-func (c *Compactor) copyingTables() (out []*internalv1.StreamDef) {
-	for _, def := range c.cluster.Streams() {
-		if catalog.CopiesRows(def) {
-			out = append(out, def)
-		}
-	}
-	return out
 }
 
 // adopt copies the rows whose keys have a hash of at least from. After an error it returns the hash at which to continue.

@@ -13,26 +13,29 @@ import (
 
 // Next returns the catalog of a later state. was is the state of c, or nil if c is empty.
 func (c *Catalog) Next(was, st *internalv1.ClusterState) *Catalog {
-	d, ok := catalog.DiffOf(was, st)
-	if !ok || was.Replicas != st.Replicas || was.Archive != st.Archive || !catalog.SameErasures(was, st) {
+	if was == nil || was.Version != st.Version || was.PartitionCount != st.PartitionCount || was.Replicas != st.Replicas || was.Archive != st.Archive ||
+		!catalog.SameErasures(was, st) {
 		next := NewCatalog(st)
 		next.NoteWidenings(c, st.Index)
 		next.NoteRedefinitions(c, st.Index)
 		return next
 	}
-	next := *c
+	next, streams := *c, catalog.Changes(was.Streams, st.Streams)
 	next.NextID, next.insertOnly = max(c.NextID, ids.StreamID(st.NextObjectId)), insertOnlyTables(st)
-	if len(d.CreatedStreams)+len(d.DroppedStreams) > 0 {
+	if len(streams) > 0 {
 		next.Streams = maps.Clone(c.Streams)
 	}
-	for _, s := range d.DroppedStreams {
-		delete(next.Streams, ids.StreamID(s.Stream.Id))
+	for _, s := range streams {
+		id := ids.StreamID(s.ID)
+		if s.New == nil {
+			delete(next.Streams, id)
+			continue
+		}
+		if next.Streams[id], next.NextID = s.New, max(next.NextID, id+1); gainedPartitions(s.Old, s.New) {
+			next.widenedAt = st.Index
+		}
 	}
-	for _, s := range d.CreatedStreams {
-		next.Streams[ids.StreamID(s.Stream.Id)] = s
-		next.NextID = max(next.NextID, ids.StreamID(s.Stream.Id)+1)
-	}
-	next.updateDefinitions(d, st.Index)
+	next.updateDefinitions(streams, catalog.Changes(was.Views, st.Views), st.Index)
 	return &next
 }
 
@@ -45,7 +48,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 	}
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
-	c.definitions = definitionsOf(st, c.Streams)
+	c.updateDefinitions(catalog.Changes(nil, st.Streams), catalog.Changes(nil, st.Views), 0)
 	c.noteErasures(st)
 	c.originalWidth = uint32(catalog.OriginalPartitions(st))
 	return c
@@ -132,10 +135,15 @@ func (c *Catalog) hasPartition(def *internalv1.StreamDef, p ids.PartitionID) boo
 func (c *Catalog) NoteWidenings(before *Catalog, index uint64) {
 	c.widenedAt = before.widenedAt
 	for s, def := range c.Streams {
-		if wasWidened(def) && def.Stream.Topic.Partitions != before.Streams[s].GetStream().GetTopic().GetPartitions() {
+		if gainedPartitions(before.Streams[s], def) {
 			c.widenedAt = index
 		}
 	}
+}
+
+// gainedPartitions reports whether a log has been widened between two definitions. old is nil if the log is new.
+func gainedPartitions(old, def *internalv1.StreamDef) bool {
+	return wasWidened(def) && def.Stream.Topic.Partitions != old.GetStream().GetTopic().GetPartitions()
 }
 
 // ForgetDropped deletes the entries of dropped streams from a map.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -16,33 +17,23 @@ import (
 type definition struct {
 	rows   uint64   // the view with the table's current rows
 	schema uint32   // of those rows
-	keys   []uint64 // its UNIQUE constraints, and the foreign keys from and to it
+	keys   []uint64 // its UNIQUE constraints, and the foreign keys from and to it; sorted
 	since  uint64   // a Raft index that is not below that of the last change
 }
 
-// definitionsOf returns the definitions of the users' tables.
-func definitionsOf(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) map[ids.StreamID]*definition {
-	out := map[ids.StreamID]*definition{}
-	for _, v := range st.Views {
-		if log := ids.StreamID(v.Table); log != 0 && v.Replaces == 0 && v.ReplacedBy == 0 && !streams[log].GetInternal() {
-			out[log] = &definition{rows: v.Id, schema: v.Schema}
-		}
+func (d *definition) equal(other *definition) bool {
+	return other != nil && d.rows == other.rows && d.schema == other.schema && slices.Equal(d.keys, other.keys)
+}
+
+// eachKey visits the constraints that a log's definition declares, with each table that they concern. def may be nil.
+func eachKey(def *internalv1.StreamDef, visit func(log, key uint64)) {
+	for _, u := range def.GetUniques() {
+		visit(def.Stream.Id, u.Id)
 	}
-	add := func(log, key uint64) {
-		if d := out[ids.StreamID(log)]; d != nil {
-			d.keys = append(d.keys, key)
-		}
+	for _, ref := range def.GetReferences() {
+		visit(def.Stream.Id, ref.Id)
+		visit(ref.Table, ref.Id)
 	}
-	for _, s := range st.Streams {
-		for _, u := range s.Uniques {
-			add(s.Stream.Id, u.Id)
-		}
-		for _, ref := range s.References {
-			add(s.Stream.Id, ref.Id)
-			add(ref.Table, ref.Id)
-		}
-	}
-	return out
 }
 
 // NoteRedefinitions compares the catalog of a Raft index with its predecessor. A table that the predecessor lacks counts as changed. Call it
@@ -50,24 +41,58 @@ func definitionsOf(st *internalv1.ClusterState, streams map[ids.StreamID]*intern
 func (c *Catalog) NoteRedefinitions(before *Catalog, index uint64) {
 	for log, d := range c.definitions {
 		d.since = index
-		if was := before.definitions[log]; was != nil && was.rows == d.rows && was.schema == d.schema && slices.Equal(was.keys, d.keys) {
+		if was := before.definitions[log]; d.equal(was) {
 			d.since = was.since
 		}
 		c.redefinedAt = max(c.redefinedAt, d.since)
 	}
 }
 
-// updateDefinitions applies the tables that were created or dropped up to a Raft index. It does not modify the map, which earlier catalogs share.
-func (c *Catalog) updateDefinitions(d catalog.Diff, index uint64) {
-	if !slices.ContainsFunc(slices.Concat(d.CreatedViews, d.DroppedViews), func(v *internalv1.ViewDef) bool { return v.Table != 0 }) {
+// updateDefinitions applies the changes of the users' tables up to a Raft index. It modifies neither the map nor its entries, which earlier
+// catalogs share.
+func (c *Catalog) updateDefinitions(streams []catalog.Change[*internalv1.StreamDef], views []catalog.Change[*internalv1.ViewDef], index uint64) {
+	edited := map[ids.StreamID]*definition{}
+	edit := func(log uint64) *definition {
+		id := ids.StreamID(log)
+		if edited[id] == nil {
+			was := cmp.Or(c.definitions[id], &definition{})
+			edited[id] = &definition{rows: was.rows, schema: was.schema, keys: slices.Clone(was.keys), since: index}
+		}
+		return edited[id]
+	}
+	for _, s := range streams {
+		eachKey(s.Old, func(log, key uint64) {
+			d := edit(log)
+			d.keys = slices.DeleteFunc(d.keys, func(k uint64) bool { return k == key })
+		})
+		eachKey(s.New, func(log, key uint64) {
+			d := edit(log)
+			d.keys = append(d.keys, key)
+		})
+	}
+	for _, v := range views {
+		if log := cmp.Or(v.Old, v.New).Table; log != 0 {
+			if d := edit(log); v.New != nil && v.New.Replaces == 0 && v.New.ReplacedBy == 0 {
+				d.rows, d.schema = v.ID, v.New.Schema
+			}
+		}
+	}
+	maps.DeleteFunc(edited, func(log ids.StreamID, d *definition) bool {
+		slices.Sort(d.keys)
+		return c.Streams[log] != nil && d.equal(c.definitions[log])
+	})
+	if len(edited) == 0 {
 		return
 	}
-	c.definitions = maps.Clone(c.definitions)
-	for _, v := range d.DroppedViews {
-		delete(c.definitions, ids.StreamID(v.Table))
+	if c.definitions = maps.Clone(c.definitions); c.definitions == nil {
+		c.definitions = map[ids.StreamID]*definition{}
 	}
-	for log, def := range definitionsOf(&internalv1.ClusterState{Streams: d.CreatedStreams, Views: d.CreatedViews}, c.Streams) {
-		c.definitions[log], def.since, c.redefinedAt = def, index, index
+	for log, d := range edited {
+		if def := c.Streams[log]; def == nil || def.Internal || d.rows == 0 {
+			delete(c.definitions, log)
+		} else {
+			c.definitions[log], c.redefinedAt = d, index
+		}
 	}
 }
 

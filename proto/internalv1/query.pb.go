@@ -2184,6 +2184,7 @@ type StatsRequest struct {
 	Only          uint64                 `protobuf:"varint,3,opt,name=only,proto3" json:"only,omitempty"`                         // tell of this view, and of nothing else
 	Disk          bool                   `protobuf:"varint,4,opt,name=disk,proto3" json:"disk,omitempty"`                         // measure StreamStats.disk_bytes, which reads one key for each column file
 	InputsOf      uint64                 `protobuf:"varint,5,opt,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"` // report StreamStats.removed_tick for the inputs of this view
+	Objects       []uint64               `protobuf:"varint,6,rep,packed,name=objects,proto3" json:"objects,omitempty"`            // report only these streams and views; empty for all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2251,6 +2252,13 @@ func (x *StatsRequest) GetInputsOf() uint64 {
 		return x.InputsOf
 	}
 	return 0
+}
+
+func (x *StatsRequest) GetObjects() []uint64 {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
 }
 
 type StatsResponse struct {
@@ -5485,13 +5493,14 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06schema\x18\b \x01(\rR\x06schema\x12\x12\n" +
 	"\x04more\x18\t \x01(\bR\x04more\x12\x14\n" +
 	"\x05kafka\x18\n" +
-	" \x01(\bR\x05kafka\"{\n" +
+	" \x01(\bR\x05kafka\"\x95\x01\n" +
 	"\fStatsRequest\x12\x12\n" +
 	"\x04dead\x18\x01 \x01(\bR\x04dead\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04only\x18\x03 \x01(\x04R\x04only\x12\x12\n" +
 	"\x04disk\x18\x04 \x01(\bR\x04disk\x12\x1b\n" +
-	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\"\x90\x02\n" +
+	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\x12\x18\n" +
+	"\aobjects\x18\x06 \x03(\x04R\aobjects\"\x90\x02\n" +
 	"\rStatsResponse\x12;\n" +
 	"\astreams\x18\x01 \x03(\v2!.millrace.internal.v1.StreamStatsR\astreams\x125\n" +
 	"\x05views\x18\x02 \x03(\v2\x1f.millrace.internal.v1.ViewStatsR\x05views\x12D\n" +

@@ -175,8 +175,8 @@ func (t *Service) notePartitions(c *catalogcache.Snapshot, owned map[ids.Partiti
 // reconcile starts and stops tasks to match a catalog.
 func (t *Service) reconcile(ctx context.Context, c *catalogcache.Snapshot) {
 	there := map[string]bool{}
-	for _, v := range c.State.Views {
-		if v.Alert == nil || catalogcache.Hidden(v) || !t.owns(c, v.Name) {
+	for _, v := range c.Alerts() {
+		if !t.owns(c, v.Name) {
 			continue
 		}
 		there[v.Name] = true

@@ -40,10 +40,8 @@ func (x *Connected) Behind(now time.Time) int64 {
 
 // ConnectedIn lists the sources and the sinks of a catalog, ordered by name and without their status.
 func ConnectedIn(c *catalogcache.Snapshot) (sources, sinks []*Connected) {
-	for _, s := range c.State.Streams {
-		if s.Connector != nil && !catalogcache.IsLane(s) {
-			sources = append(sources, &Connected{Name: s.Stream.Name, By: s.Connector, Status: &internalv1.ConnectorStatus{Object: s.Stream.Id}})
-		}
+	for _, s := range c.Connected() {
+		sources = append(sources, &Connected{Name: s.Stream.Name, By: s.Connector, Status: &internalv1.ConnectorStatus{Object: s.Stream.Id}})
 	}
 	for _, s := range c.State.Sinks {
 		sinks = append(sinks, &Connected{Sink: true, Name: s.Name, By: s.Connector, Reads: c.NameOf(s.Reads), Status: &internalv1.ConnectorStatus{Object: s.Id}})

@@ -6,7 +6,6 @@ package eventtimes
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -60,7 +59,10 @@ const firstAttempt = 5 * time.Second
 
 // Run records event times until ctx ends.
 func (r *Recorder) Run(ctx context.Context) error {
-	unrecorded := func(s *internalv1.StreamDef) bool { return catalog.UnrecordedWidening(s.Stream) != 0 }
+	var subset catalog.Subset[*internalv1.StreamDef]
+	unrecorded := func() []*internalv1.StreamDef {
+		return subset.Of(r.Applied.State().GetStreams(), func(s *internalv1.StreamDef) bool { return catalog.UnrecordedWidening(s.Stream) != 0 })
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -68,9 +70,9 @@ func (r *Recorder) Run(ctx context.Context) error {
 		case <-r.wake:
 		}
 		backoff, limit := retry.Backoff{Min: retry.Soon, Max: time.Second}, firstAttempt
-		for c := r.Applied.Snapshot(); c != nil && slices.ContainsFunc(c.State.Streams, unrecorded); c = r.Applied.Snapshot() {
-			for _, s := range c.State.Streams {
-				if !unrecorded(s) || !r.Coord.IsLeader() {
+		for streams := unrecorded(); len(streams) > 0; streams = unrecorded() {
+			for _, s := range streams {
+				if !r.Coord.IsLeader() {
 					continue
 				}
 				began := time.Now()

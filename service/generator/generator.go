@@ -101,12 +101,7 @@ func New(d Deps) *Generator {
 func (g *Generator) Configure(c *catalogcache.Snapshot) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.streams = g.streams[:0:0]
-	for _, s := range c.State.Streams {
-		if s.Stream.Source != nil {
-			g.streams = append(g.streams, s)
-		}
-	}
+	g.streams = c.Generated()
 	for id := range g.lanes {
 		if c.Streams[id.stream] == nil {
 			delete(g.lanes, id)

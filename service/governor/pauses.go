@@ -85,11 +85,8 @@ func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure
 
 // forPauses resumes the paused views whose cause has ended, and releases the input of those that have held it for too long.
 func (s *Service) forPauses(c *catalogcache.Snapshot, d disk, now time.Time) (out []*internalv1.ControlView) {
-	for _, def := range c.State.Views {
+	for _, def := range c.PausedViews() {
 		p := def.Pause
-		if p == nil {
-			continue
-		}
 		age, id := now.Sub(time.UnixMicro(p.TimeUs)), ids.StreamID(def.Id)
 		// Only the node that has paused a view knows whether its own limits have changed.
 		node := c.Members[ids.NodeID(p.Node)]

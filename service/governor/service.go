@@ -44,6 +44,7 @@ type Coordinator interface {
 type Views interface {
 	Failures() []views.Failure
 	Usages() []views.Usage
+	ActiveUsages() []views.Usage
 	MemoryLimit(ids.StreamID) int64
 	MayBeCorrected(view ids.StreamID, tick ids.Tick) bool
 	MayRecompute(view ids.StreamID) bool
@@ -80,7 +81,9 @@ type Service struct {
 }
 
 // New returns a service that does nothing before Run.
-func New(d Deps) *Service { return &Service{Deps: d} }
+func New(d Deps) *Service {
+	return &Service{Deps: d, cpu: cpuHistory{dormant: map[ids.StreamID]viewCounters{}}}
+}
 
 // Configure passes the groups and roles of a new catalog to the node's resource.Governor.
 func (s *Service) Configure(st *internalv1.ClusterState) {
@@ -132,6 +135,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) round(ctx context.Context, c *catalogcache.Snapshot) {
 	s.Resources.MeasureIdle()
 	s.cpuTimes()
+	s.cpu.forgetDropped(c)
 	s.LogStore.Short() // measures the free space again
 	logs := s.LogStore.Metrics()
 	d := disk{free: int64(logs.DiskFreeBytes), reserve: int64(logs.DiskReserveBytes)}

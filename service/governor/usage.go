@@ -7,10 +7,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/peers"
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views"
 )
 
 // idleSampleInterval is the time between two samples while no decision depends on them.
@@ -19,7 +17,6 @@ const idleSampleInterval = 4 * time.Second
 // sample is the counters at one moment. Rates are computed since the older of two samples, so they cover at least one interval.
 type sample struct {
 	at       time.Time
-	views    map[ids.StreamID]views.Usage
 	cpu      cpuTimes
 	diskFree int64
 }
@@ -31,10 +28,7 @@ func (s *Service) takeSample(d disk, interval time.Duration) {
 	if time.Since(s.newer.at) < interval {
 		return
 	}
-	next := sample{at: time.Now(), views: map[ids.StreamID]views.Usage{}, cpu: s.cpuTimes(), diskFree: d.free}
-	for _, u := range s.Views.Usages() {
-		next.views[u.View] = u
-	}
+	next := sample{at: time.Now(), cpu: s.cpuTimes(), diskFree: d.free}
 	if s.older, s.newer = s.newer, next; s.older.at.IsZero() {
 		s.older = next
 	}
@@ -58,11 +52,12 @@ func (s *Service) LocalUsage() *internalv1.UsageResponse {
 		return max(0, now.cpu-was.cpu).Seconds() / max(times.at.Sub(before.cpu.at), roundInterval/2).Seconds()
 	}
 	for _, u := range s.Views.Usages() {
-		was, known := before.views[u.View]
-		one := usageOf(uint64(u.View), times.views[u.View], u.Usage)
-		one.Cores, one.DiskBytes = cores(times.views[u.View], before.cpu.views[u.View]), u.DiskBytes
+		was, known := s.cpu.view(before.cpu, u.View)
+		now, _ := s.cpu.view(times, u.View)
+		one := usageOf(uint64(u.View), now.cpuTime, u.Usage)
+		one.Cores, one.DiskBytes = cores(now.cpuTime, was.cpuTime), u.DiskBytes
 		if known || u.CPU > 0 { // else it has only been loaded
-			one.GrowthBytes = int64(float64(u.DiskBytes-was.DiskBytes) / seconds)
+			one.GrowthBytes = int64(float64(u.DiskBytes-was.diskBytes) / seconds)
 		}
 		out.Views = append(out.Views, one)
 	}

@@ -18,7 +18,7 @@ import (
 func (r *Replacer) expiredAtSwap(ctx context.Context, index uint64) (map[uint64]*internalv1.ExpiredRows, error) {
 	c := r.Applied.Snapshot()
 	out := map[uint64]*internalv1.ExpiredRows{}
-	for _, old := range c.State.Views {
+	for _, old := range c.HiddenViews() {
 		if old.SwapIndex != index || old.ReplacedBy == 0 {
 			continue
 		}

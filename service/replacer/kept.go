@@ -45,15 +45,13 @@ func (r *Replacer) isPatchSpent(ctx context.Context, c *catalogcache.Snapshot, p
 
 // awaitsRevert reports whether a replaced view is still kept for REVERT. checked has the views that were recently seen to run.
 func (r *Replacer) awaitsRevert(ctx context.Context, c *catalogcache.Snapshot, old *internalv1.ViewDef, checked map[uint64]time.Time) bool {
-	wanted := slices.ContainsFunc(c.State.Views, func(v *internalv1.ViewDef) bool {
-		return v.ReplacedBy == 0 && v.RevertsTo == old.Id
-	})
+	revertsTo := func(v *internalv1.ViewDef) bool { return v.ReplacedBy == 0 && v.RevertsTo == old.Id }
 	switch {
 	case !old.Revertible:
 		return false
-	case slices.ContainsFunc(c.State.Views, func(v *internalv1.ViewDef) bool { return v.Replaces != 0 && v.Inheritance.GetFrom() == old.Id }):
+	case slices.ContainsFunc(c.HiddenViews(), func(v *internalv1.ViewDef) bool { return v.Replaces != 0 && v.Inheritance.GetFrom() == old.Id }):
 		return true
-	case !wanted || r.Applied.TickAge(ids.Tick(old.LastTick)) > c.RevertPeriod(old):
+	case !slices.ContainsFunc(c.State.Views, revertsTo) || r.Applied.TickAge(ids.Tick(old.LastTick)) > c.RevertPeriod(old):
 		return false
 	case checked[old.Id].IsZero():
 		checked[old.Id] = time.Now()

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/ids"
@@ -54,7 +55,8 @@ type Deps struct {
 // Replacer swaps views with their replacements, and drops the replaced ones. Its methods run only on the leader.
 type Replacer struct {
 	Deps
-	polls singleflight.Group // concurrent replacements share one request for statistics
+	polls   singleflight.Group // concurrent replacements share one request for statistics
+	swapped catalog.Subset[*internalv1.ViewDef]
 }
 
 // New returns a Replacer.
@@ -110,9 +112,14 @@ func (r *Replacer) totalsOf(ctx context.Context, c *catalogcache.Snapshot, views
 }
 
 // HasReplaced reports whether a swap has left work for Retire.
-func (r *Replacer) HasReplaced(c *catalogcache.Snapshot) bool {
-	return slices.ContainsFunc(c.State.Views, func(d *internalv1.ViewDef) bool { return d.ReplacedBy != 0 || unrecorded(c, d) })
+func (r *Replacer) HasReplaced(c *catalogcache.Snapshot) bool { return len(r.unretired(c)) > 0 }
+
+// unretired returns the replaced views, and the views whose swap has not been recorded.
+func (r *Replacer) unretired(c *catalogcache.Snapshot) []*internalv1.ViewDef {
+	return r.swapped.Of(c.State.Views, func(d *internalv1.ViewDef) bool { return d.ReplacedBy != 0 || lacksFirstTick(d) })
 }
+
+func lacksFirstTick(d *internalv1.ViewDef) bool { return d.GetSwapIndex() != 0 && d.FirstTick == 0 }
 
 // Retire records the ticks of swaps and drops the replaced views, until none is left or ctx ends.
 func (r *Replacer) Retire(ctx context.Context) {
@@ -125,7 +132,7 @@ func (r *Replacer) Retire(ctx context.Context) {
 		}
 		r.retireViews(ctx, c, since, checked)
 		pause := replaceEvery
-		if slices.ContainsFunc(c.State.Views, func(d *internalv1.ViewDef) bool { return d.Replaces != 0 && awaitsEarlierPatch(c, d) }) {
+		if slices.ContainsFunc(c.HiddenViews(), func(d *internalv1.ViewDef) bool { return d.Replaces != 0 && awaitsEarlierPatch(c, d) }) {
 			pause = replaceSoon
 		}
 		select {
@@ -141,16 +148,19 @@ func unrecorded(c *catalogcache.Snapshot, d *internalv1.ViewDef) bool {
 	if d.ReplacedBy != 0 {
 		d = c.Views[ids.StreamID(d.ReplacedBy)]
 	}
-	return d.GetSwapIndex() != 0 && d.FirstTick == 0
+	return lacksFirstTick(d)
 }
 
 func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, since, checked map[uint64]time.Time) {
 	maps.DeleteFunc(checked, func(_ uint64, at time.Time) bool { return time.Since(at) > replaceGrace })
 	maps.DeleteFunc(since, func(id uint64, _ time.Time) bool { return c.Views[ids.StreamID(id)] == nil })
-	recorded := map[uint64]bool{}                      // by Raft index
-	read := map[uint64]bool{}                          // inputs of the views that stay, such as a table's rows from before ALTER
-	for _, d := range slices.Backward(c.State.Views) { // readers first, so that a whole chain is dropped in one pass
-		dropped := false
+	recorded := map[uint64]bool{} // by Raft index
+	dropped := map[uint64]bool{}
+	// A view that stays may read a table's rows from before ALTER.
+	isRead := func(id uint64) bool {
+		return slices.ContainsFunc(c.Graph.Dependents(depgraph.Query, id), func(n depgraph.Node) bool { return n.IsMaterialized() && !dropped[n.ID] })
+	}
+	for _, d := range slices.Backward(r.unretired(c)) { // readers first, so that a whole chain is dropped in one pass
 		switch {
 		case unrecorded(c, d):
 			if !recorded[d.SwapIndex] {
@@ -158,19 +168,17 @@ func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, si
 				r.recordSwap(ctx, d)
 			}
 		case d.ReplacedBy != 0 && catalog.IsPatch(d):
-			if dropped = r.isPatchSpent(ctx, c, d); dropped {
+			if dropped[d.Id] = r.isPatchSpent(ctx, c, d); dropped[d.Id] {
 				r.drop(ctx, d)
 			}
 		case d.ReplacedBy != 0:
 			if since[d.Id].IsZero() {
 				since[d.Id] = time.Now()
 			}
-			if dropped = time.Since(since[d.Id]) > replaceGrace && !read[d.Id] && !r.sinkNeeds(c, d) && !r.hasHistory(c, d) && !r.awaitsRevert(ctx, c, d, checked); dropped {
+			if time.Since(since[d.Id]) > replaceGrace && !isRead(d.Id) && !r.sinkNeeds(c, d) && !r.hasHistory(c, d) && !r.awaitsRevert(ctx, c, d, checked) {
+				dropped[d.Id] = true
 				r.drop(ctx, d)
 			}
-		}
-		for _, id := range c.Graph.Inputs(d.Id) {
-			read[id] = read[id] || !dropped
 		}
 	}
 }

@@ -283,7 +283,7 @@ func (r *Runner) retainChanges(c *catalogcache.Snapshot) {
 			low[reader.view] = reader.taken
 		}
 	}
-	for _, v := range c.State.Views { // a lagging sink still reads the views that were replaced
+	for _, v := range c.HiddenViews() { // a lagging sink still reads the views that were replaced
 		if len(low) == 0 || v.ReplacedBy == 0 {
 			continue
 		}
@@ -305,10 +305,8 @@ func (r *Runner) readers(c *catalogcache.Snapshot) (out []durableReader) {
 	for _, def := range c.State.Sinks {
 		out = append(out, durableReader{ids.StreamID(c.Newest(def.Reads)), ids.Tick(def.CreatedTick), r.taken[def.Id]})
 	}
-	for _, def := range c.State.Streams {
-		if def.ChangelogOf != 0 {
-			out = append(out, durableReader{ids.StreamID(def.ChangelogOf), ids.Tick(def.CreatedTick), r.logged[def.Stream.Id]})
-		}
+	for _, def := range c.ChangeStreams() {
+		out = append(out, durableReader{ids.StreamID(def.ChangelogOf), ids.Tick(def.CreatedTick), r.logged[def.Stream.Id]})
 	}
 	return out
 }

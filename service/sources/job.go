@@ -38,10 +38,7 @@ func KeyOf(def *internalv1.StreamDef) string {
 // Jobs returns the jobs of all streams and tables that have a connector, including those that are paused.
 func Jobs(c *catalogcache.Snapshot) map[string]*Job {
 	jobs := map[string]*Job{}
-	for _, def := range c.State.Streams {
-		if def.Connector == nil || catalogcache.IsLane(def) {
-			continue
-		}
+	for _, def := range c.Connected() {
 		key := KeyOf(def)
 		if jobs[key] == nil {
 			jobs[key] = &Job{Key: key, Catalog: c}

@@ -234,7 +234,7 @@ func (ex *Executor) planConverted(ctx context.Context, c *catalogcache.Snapshot,
 	}
 	var census stats.Census
 	if !ex.dry {
-		census = ex.census(ctx, c)
+		census = ex.census(ctx, c, view.ID, depgraph.InputsOf(create.Def)...)
 	} else if census, err = ex.dryCensus(ctx); err != nil {
 		return nil, nil, err
 	}

@@ -65,7 +65,7 @@ func historyOfInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, census s
 	h, p := history{inputs: map[uint64]bool{}}, c.Objects[ids.StreamID(def.Id)].Plan
 	for _, id := range slices.Sorted(maps.Keys(temporalJoinInputs(p, func(*plan.TemporalJoin) bool { return true }))) {
 		id = currentInput(c, def, id)
-		isEmpty := c.Streams[ids.StreamID(id)] != nil && census.Missing <= 0 && census.Records[id] == 0 && !census.Trimmed[id]
+		isEmpty := c.Streams[ids.StreamID(id)] != nil && census.Covers(id) && census.Records[id] == 0 && !census.Trimmed[id]
 		if loss := (Loss{What: fmt.Sprintf("the past versions of rows that it has joined with %q", c.NameOf(id))}); !isEmpty && !slices.Contains(h.losses, loss) {
 			h.versions, h.losses = true, append(h.losses, loss)
 		}
@@ -82,8 +82,8 @@ func historyOfInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, census s
 	return h
 }
 
-// incompleteInputs returns the inputs of a view that have lost rows. trimmed has the streams from which records have been removed.
-func incompleteInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool) []uint64 {
+// incompleteInputs returns the inputs of a view that have lost rows. trimmed says whether records have been removed from a stream.
+func incompleteInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed func(stream uint64) bool) []uint64 {
 	lost := stats.LostInputs(c, def, trimmed, uint64(time.Now().UnixMicro()))
 	for _, id := range depgraph.InputsOf(def) {
 		log := c.Streams[ids.StreamID(cmp.Or(c.Streams[ids.StreamID(id)].GetStream().GetLog(), id))]

@@ -35,9 +35,15 @@ const (
 	recomputeAll                    // the same definitions, without any earlier state: after an erasure or an upgrade
 )
 
-func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) stats.Census {
-	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{}, removedTimeout)
-	return stats.CensusOf(c, nodes)
+// census covers a relation, the views above it, some other objects, and everything that any of them reads.
+func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot, relation uint64, others ...uint64) stats.Census {
+	roots := slices.Clone(others)
+	for _, n := range c.Graph.Affected(depgraph.Input|depgraph.Version, relation) {
+		roots = append(roots, n.ID)
+	}
+	scope := stats.ScopeOf(c, roots...)
+	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{Objects: scope}, removedTimeout)
+	return stats.CensusOf(c, nodes).Within(scope)
 }
 
 // succession decides what the views of one replacement group keep of the views that they replace.

@@ -35,7 +35,7 @@ func (r *recomputation) checkInputs(census stats.Census) (complete bool, losses 
 	}
 	// A count proves nothing if another query has made it, or if the key was set aside.
 	counts := r.old.Inheritance.GetContinuedTick() == 0 && len(r.old.AsideKeys) == 0 && !r.allowsLoss
-	incomplete := incompleteInputs(r.c, r.old, census.Trimmed)
+	incomplete := incompleteInputs(r.c, r.old, census.MayBeTrimmed(r.c))
 	for _, scan := range r.Scans {
 		id := currentInput(r.c, r.old, scan.Object)
 		if !slices.ContainsFunc(incomplete, func(input uint64) bool { return r.c.Newest(input) == id }) {

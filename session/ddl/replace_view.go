@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/changelog"
 	"github.com/millrace/millrace/internal/fault"
@@ -28,10 +29,12 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	if err := ex.catalog.Sync(ctx); err != nil {
 		return nil, err
 	}
-	if ex.catalog.Snapshot().ByName[create.Def.Name] == nil {
+	c := ex.catalog.Snapshot()
+	old := c.ByName[create.Def.Name]
+	if old == nil {
 		return nil, nil
 	}
-	return ex.planGroup(ctx, create, newSuccession(kind, ex.census(ctx, ex.catalog.Snapshot())))
+	return ex.planGroup(ctx, create, newSuccession(kind, ex.census(ctx, c, old.ID, depgraph.InputsOf(create.Def)...)))
 }
 
 // planGroup is planReplacement with a new succession.
@@ -207,9 +210,9 @@ func checkKeys(name string, before, after *catalogcache.Snapshot) error {
 				"keep the key, or drop the sink first", name, now.Name, s.Name)
 		}
 	}
-	for i, s := range after.State.Streams {
-		view := after.Objects[ids.StreamID(s.Stream.Topic.GetLaneOf())]
-		if view != nil && s != before.State.Streams[i] && !changelog.HasLog(changelog.Source{Plan: view.Plan}) {
+	for _, s := range catalog.Changes(before.State.Streams, after.State.Streams) {
+		view := after.Objects[ids.StreamID(s.New.GetStream().GetTopic().GetLaneOf())]
+		if view != nil && !changelog.HasLog(changelog.Source{Plan: view.Plan}) {
 			return fault.SQL(fault.Conflict, "2BP01", "cannot replace %q because %q would have no key, which its Kafka topic needs for tombstones; "+
 				"keep a key, or delete the topic first with kafka-topics", name, view.Name)
 		}

@@ -35,7 +35,7 @@ func (ex *Executor) planRevert(ctx context.Context, c *catalogcache.Snapshot, vi
 	}
 	create := &internalv1.CreateView{Def: catalog.Rebuilt(kept, rebuilt), Replace: true, Rebuilds: view.ID, ChangesColumns: true}
 	create.Def.Name = view.Name
-	s := newSuccession(revertQuery, ex.census(ctx, c))
+	s := newSuccession(revertQuery, ex.census(ctx, c, view.ID, kept.Id))
 	s.reverted, s.converts = kept.SwapIndex, hasConvertedInput(c, kept)
 	if s, err = ex.planGroup(ctx, create, s); err != nil {
 		return nil, nil, err

@@ -26,7 +26,7 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 	// A repeated statement only waits. The copy has begun before any records were removed that are missing now.
 	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width), Automatic: systable.IsCluster(ctx)}
 	if !catalog.IsWiderCopy(catalog.Pending(c.State, o.ID)) {
-		census := ex.census(ctx, c)
+		census := ex.census(ctx, c, o.ID)
 		why := inexactRebuild(c, c.Views[ids.StreamID(o.ID)], census)
 		if widen.Inheritance = dividedState(c, o, census, why != ""); widen.Inheritance == nil && isKnownInexact(c, o, census) {
 			return catalog.CannotWiden(o.Name, fmt.Sprintf("its state cannot be divided, and %s, so computing it again could change its rows; to accept that, "+

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -259,6 +260,11 @@ func (v *View) InputsChanged(st *internalv1.ClusterState, def *internalv1.ViewDe
 	})
 }
 
+// Recompiles reports whether a change of a stream makes InputsChanged true for its readers.
+func Recompiles(st *internalv1.ClusterState, old, now *streamv1.Stream) bool {
+	return catalog.StreamWidth(st, old) != catalog.StreamWidth(st, now) || len(old.EarlierTimeRules) != len(now.EarlierTimeRules)
+}
+
 // Occupies reports whether the view has rows in a partition.
 func (v *View) Occupies(p ids.PartitionID) bool {
 	_, ok := v.Slots.Find(p)
@@ -270,13 +276,14 @@ func (v *View) FillsCluster(partitions int) bool {
 	return v.Partitions == partitions && !slices.ContainsFunc(v.Sources, func(s *Source) bool { return len(s.Slots) != partitions })
 }
 
-// InputsFirst orders the views of a state so that each follows the views that it reads. IDs give that order, unless an input has been widened.
-func InputsFirst(st *internalv1.ClusterState) []*internalv1.ViewDef {
-	if !slices.ContainsFunc(st.Views, func(def *internalv1.ViewDef) bool { return len(def.Inputs) > 0 }) {
-		return st.Views
+// InputsFirst orders some views of a state, which are given in the order of their IDs, so that each follows the views that it reads. IDs give that
+// order, unless an input has been widened.
+func InputsFirst(st *internalv1.ClusterState, views []*internalv1.ViewDef) []*internalv1.ViewDef {
+	if !slices.ContainsFunc(views, func(def *internalv1.ViewDef) bool { return len(def.Inputs) > 0 }) {
+		return views
 	}
-	defs, all := make(map[uint64]*internalv1.ViewDef, len(st.Views)), make([]uint64, len(st.Views))
-	for i, def := range st.Views {
+	defs, all := make(map[uint64]*internalv1.ViewDef, len(views)), make([]uint64, len(views))
+	for i, def := range views {
 		defs[def.Id], all[i] = def, def.Id
 	}
 	out := make([]*internalv1.ViewDef, 0, len(all))

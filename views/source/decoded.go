@@ -1,11 +1,13 @@
 package source
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"unsafe"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lru"
@@ -31,11 +33,18 @@ type decodedBatches struct {
 	streams atomic.Pointer[map[ids.StreamID]*streamv1.Stream] // as they are defined now; nil: not known
 }
 
-// learn takes the newest definitions of the streams over.
-func (d *decodedBatches) learn(st *internalv1.ClusterState) {
-	streams := make(map[ids.StreamID]*streamv1.Stream, len(st.Streams))
-	for _, s := range st.Streams {
-		streams[ids.StreamID(s.Stream.Id)] = s.Stream
+// learn applies changes of the streams' definitions.
+func (d *decodedBatches) learn(changes []catalog.Change[*internalv1.StreamDef]) {
+	streams := map[ids.StreamID]*streamv1.Stream{}
+	if known := d.streams.Load(); known != nil {
+		streams = maps.Clone(*known)
+	}
+	for _, c := range changes {
+		if c.New == nil {
+			delete(streams, ids.StreamID(c.ID))
+		} else {
+			streams[ids.StreamID(c.ID)] = c.New.Stream
+		}
 	}
 	d.streams.Store(&streams)
 }

@@ -3,10 +3,12 @@ package source
 import (
 	"cmp"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -61,6 +63,7 @@ type Host struct {
 	metDamage atomic.Bool
 
 	altered atomic.Pointer[map[ids.StreamID]*streamv1.Stream] // the announced streams whose time rules have changed; may be nil
+	retimed catalog.Subset[*internalv1.StreamDef]             // the same
 }
 
 // NewHost returns a host without sources.
@@ -71,16 +74,19 @@ func NewHost(cfg Config, deps Deps) *Host {
 	return h
 }
 
-// Configure applies the stream definitions of a new cluster state.
-func (h *Host) Configure(st *internalv1.ClusterState) { h.decoded.learn(st) }
+// Configure applies the changes of the stream definitions since its last call. It reports whether MayTruncate has changed for an existing stream.
+func (h *Host) Configure(changes []catalog.Change[*internalv1.StreamDef]) (truncation bool) {
+	h.decoded.learn(changes)
+	return slices.ContainsFunc(changes, func(c catalog.Change[*internalv1.StreamDef]) bool {
+		return c.Old != nil && c.New != nil && trimmed(c.Old.Stream) != trimmed(c.New.Stream)
+	})
+}
 
 // Announce must be called with every new state before the node closes a tick that depends on it. It does not block.
 func (h *Host) Announce(st *internalv1.ClusterState) {
 	altered := map[ids.StreamID]*streamv1.Stream{}
-	for _, s := range st.Streams {
-		if len(s.Stream.EarlierTimeRules) > 0 {
-			altered[ids.StreamID(s.Stream.Id)] = s.Stream
-		}
+	for _, s := range h.retimed.Of(st.Streams, func(s *internalv1.StreamDef) bool { return len(s.Stream.EarlierTimeRules) > 0 }) {
+		altered[ids.StreamID(s.Stream.Id)] = s.Stream
 	}
 	if len(altered) > 0 {
 		h.altered.Store(&altered)
@@ -118,9 +124,10 @@ func (h *Host) TakeWaiting() bool { return h.waiting.Swap(false) }
 
 // MayTruncate reports whether a log's first records may be removed. ALTER and TRUNCATE can make that true after the view was compiled.
 func (h *Host) MayTruncate(l *graph.Log) bool {
-	trimmed := func(s *streamv1.Stream) bool {
-		return s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 || s.GetTruncated()
-	}
 	streams := h.decoded.streams.Load()
 	return l.Compacted() || l.Stream.Log != 0 || trimmed(l.Stream) || streams != nil && trimmed((*streams)[l.ID])
+}
+
+func trimmed(s *streamv1.Stream) bool {
+	return s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 || s.GetTruncated()
 }

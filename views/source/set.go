@@ -21,6 +21,8 @@ type Owner interface {
 	Restart()
 	// Watched reports whether a client waits for the view's ticks. Its sources are then not deferred.
 	Watched() bool
+	// Worked reports that a source has read a chunk.
+	Worked()
 }
 
 // Mode says how the sources of a view run.

@@ -230,6 +230,7 @@ func (s *Source) Run() bool {
 	if sc == nil {
 		return false
 	}
+	defer s.set.owner.Worked()
 	s.account.Begin(sc.pos.Through < s.view.Created)
 	err := scheduler.Guard(s.host.deps.Logger, c.read)
 	s.account.End()

@@ -94,6 +94,7 @@ func (l *memLog) Start(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID,
 type healthyView struct{ t *testing.T }
 
 func (healthyView) Failed() bool                 { return false }
+func (healthyView) Worked()                      {}
 func (healthyView) Watched() bool                { return true }
 func (v healthyView) Fail(_ ids.Tick, err error) { v.t.Errorf("the view has failed: %v", err) }
 func (v healthyView) Restart()                   { v.t.Error("the view was restarted") }
