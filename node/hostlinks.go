@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/commits"
+	"github.com/millrace/millrace/cluster/deadletters"
 	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
@@ -25,7 +26,7 @@ func (n *Node) linkHost() {
 	n.hostLinks = partition.Links{
 		Holds:        retentionHolds{n.runtime.Durability(), n.queues},
 		Appends:      appendPolicy{n.runtime, &n.applied},
-		Observer:     &logObserver{n.runtime, &n.applied, n.coord, n.governor, n.tracer},
+		Observer:     &logObserver{n.runtime, &n.applied, n.coord, n.governor, n.tracer, n.deadLetters},
 		Transactions: transactionResolver{n.commits, n.servers.kafka},
 		Files:        derivedFiles{n.reads, &n.demand},
 		Callers:      n.coord,
@@ -71,11 +72,12 @@ func (a appendPolicy) Vital(log ids.StreamID) bool {
 
 // logObserver implements partition.Observer.
 type logObserver struct {
-	views    *views.Runtime
-	applied  *catalogcache.Applied
-	coord    *coordinator.Coordinator
-	governor *governor.Service
-	tracer   trace.Recorder
+	views       *views.Runtime
+	applied     *catalogcache.Applied
+	coord       *coordinator.Coordinator
+	governor    *governor.Service
+	tracer      trace.Recorder
+	deadLetters *deadletters.Counter
 }
 
 func (o *logObserver) Received(stream ids.StreamID, bytes int64) {
@@ -88,6 +90,9 @@ func (o *logObserver) MuchAppended() { o.coord.ReportSoon() }
 func (o *logObserver) Closed(c ticks.Closing) {
 	o.tracer.Closed(c)
 	o.views.OnClosed(c)
+	for _, d := range c.Data {
+		o.deadLetters.Appended(c.Partition, d.Stream)
+	}
 	o.applied.Changed.Ring()
 }
 

@@ -2,7 +2,9 @@ package deadletters
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -12,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/proto/streamv1"
 )
 
@@ -32,21 +35,28 @@ const (
 // Run counts until ctx ends, and then stores the counts.
 func (d *Counter) Run(ctx context.Context, clock *chores.Clock) error {
 	defer d.save()
-	stored, led := time.Now(), map[ids.PartitionID]time.Time{}
+	stored, terms := time.Now(), map[ids.PartitionID]term{}
 	turn := clock.Every(countEvery)
 	defer turn.Stop()
 	for turn.Await(ctx) == nil {
-		c := d.Applied.Snapshot()
+		due, c := d.due.take(), d.Applied.Snapshot()
 		for _, part := range c.State.Partitions {
 			p := ids.PartitionID(part.Id)
 			if ids.NodeID(part.Primary) == d.Self {
-				led[p] = time.Now()
+				terms[p] = terms[p].extend(part.Epoch)
 			}
-			if !slices.Contains(part.Replicas, string(d.Self)) || time.Since(led[p]) > countsAfterLeading {
+			if !slices.Contains(part.Replicas, string(d.Self)) || time.Since(terms[p].until) > countsAfterLeading {
 				continue
 			}
-			for _, s := range c.State.Streams {
+			streams := c.State.Streams
+			if ids.NodeID(part.Primary) == d.Self && time.Since(terms[p].since) > countsAfterLeading {
+				streams = readersOf(c, due[p])
+			}
+			for _, s := range streams {
 				if !catalogcache.AlwaysDecodes(s.Stream) && !d.catchUp(ctx, p, s.Stream) {
+					d.due.add(p, catalogcache.RecordsOf(s.Stream))
+				}
+				if ctx.Err() != nil {
 					return nil
 				}
 			}
@@ -60,23 +70,84 @@ func (d *Counter) Run(ctx context.Context, clock *chores.Clock) error {
 	return nil
 }
 
-// catchUp counts the new records of a log, if that is worth its cost. It returns false once ctx has ended.
-func (d *Counter) catchUp(ctx context.Context, p ids.PartitionID, def *streamv1.Stream) bool {
+// term is the time for which this node has been a partition's primary in one epoch. Around its start and end, records can be committed without
+// a call of Appended, so the counter then checks all logs.
+type term struct {
+	epoch        uint64
+	since, until time.Time
+}
+
+func (t term) extend(epoch uint64) term {
+	if t.until = time.Now(); t.epoch != epoch || t.since.IsZero() {
+		t.epoch, t.since = epoch, t.until
+	}
+	return t
+}
+
+// dueLogs has the logs that may have uncounted records. The zero value is empty, and it is safe for concurrent use.
+type dueLogs struct {
+	mu   sync.Mutex
+	logs map[ids.PartitionID]map[ids.StreamID]bool
+}
+
+func (d *dueLogs) add(p ids.PartitionID, log ids.StreamID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.logs == nil {
+		d.logs = map[ids.PartitionID]map[ids.StreamID]bool{}
+	}
+	if d.logs[p] == nil {
+		d.logs[p] = map[ids.StreamID]bool{}
+	}
+	d.logs[p][log] = true
+}
+
+func (d *dueLogs) take() (logs map[ids.PartitionID]map[ids.StreamID]bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	logs, d.logs = d.logs, nil
+	return logs
+}
+
+// Appended reports that a log has new records in a partition whose primary is here. It does not block.
+func (d *Counter) Appended(p ids.PartitionID, log ids.StreamID) { d.due.add(p, log) }
+
+// readersOf returns the streams that decode the records of some logs.
+func readersOf(c *catalogcache.Snapshot, logs map[ids.StreamID]bool) (streams []*internalv1.StreamDef) {
+	if len(logs) == 0 {
+		return nil
+	}
+	for _, log := range slices.Sorted(maps.Keys(logs)) {
+		if def := c.Streams[log]; def != nil {
+			streams = append(streams, def)
+		}
+	}
+	for _, def := range c.Aliases() {
+		if logs[catalogcache.RecordsOf(def.Stream)] {
+			streams = append(streams, def)
+		}
+	}
+	return streams
+}
+
+// catchUp counts the new records of a log, if that is worth its cost. It reports whether none is left.
+func (d *Counter) catchUp(ctx context.Context, p ids.PartitionID, def *streamv1.Stream) (done bool) {
 	for first := true; ctx.Err() == nil; first = false {
 		end, err := d.Logs.End(p, catalogcache.RecordsOf(def))
 		if err != nil || end.End == end.Start {
-			return true // the replica is missing or not yet in sync
+			return err == nil // after an error, the replica is missing or not yet in sync
 		}
 		k := d.of(logID{ids.StreamID(def.Id), p})
 		began := time.Now()
 		k.mu.Lock()
 		more, err := d.step(ctx, k, p, def, end, first)
+		done = err == nil && k.count.next >= end.End
 		k.mu.Unlock()
 		if err != nil && fault.KindOf(err) != fault.Canceled {
 			d.Log.Debug("cannot count dead letters; retrying", "stream", def.Name, "partition", p, "err", err)
 		}
 		if err != nil || !more {
-			return true
+			return done
 		}
 		rest := countRest
 		if d.Logs.PendingBytes() > 0 {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
@@ -17,6 +18,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -52,6 +54,9 @@ type Counter struct {
 	gone []logID // logs of dropped streams whose counts are still stored
 
 	arrivals arrivals
+	due      dueLogs
+
+	configured []*internalv1.StreamDef // by the last call of Configure
 }
 
 // logID names the log of a stream in one partition.
@@ -115,12 +120,22 @@ func New(deps Deps) (*Counter, error) {
 	return d, err
 }
 
-// Configure forgets the logs of dropped streams.
+// Configure forgets the logs of dropped streams, and schedules the count of a new stream over an existing log. Calls must not overlap.
 func (d *Counter) Configure(c *catalogcache.Snapshot) {
 	if len(c.State.Partitions) == 0 {
 		return // the node has no real catalog yet
 	}
 	d.arrivals.configure(c)
+	sweep := d.configured == nil
+	for _, s := range catalog.Changes(d.configured, c.State.Streams) {
+		sweep = sweep || s.New == nil
+		for p := 0; p < c.Partitions() && s.Old == nil && s.New.Stream.Log != 0; p++ {
+			d.due.add(ids.PartitionID(p), catalogcache.RecordsOf(s.New.Stream))
+		}
+	}
+	if d.configured = c.State.Streams; !sweep {
+		return
+	}
 	dropped := func(id ids.StreamID) bool { return c.Streams[id] == nil && uint64(id) < c.State.NextObjectId }
 	d.Valid.forget(dropped)
 	d.mu.Lock()

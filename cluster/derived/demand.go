@@ -87,6 +87,18 @@ func (d *Demand) take(log logID, end ids.Offset, now time.Time) (wanted offsets.
 	return wanted
 }
 
+// wanted returns the logs for which take may return a range.
+func (d *Demand) wanted(now time.Time) (logs []logID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for log, l := range d.logs {
+		if len(l.scanned) > 0 || now.Before(l.regularUntil) {
+			logs = append(logs, log)
+		}
+	}
+	return logs
+}
+
 // keep forgets the logs for which here is false.
 func (d *Demand) keep(here func(logID) bool) {
 	d.mu.Lock()

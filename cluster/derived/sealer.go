@@ -1,8 +1,10 @@
 package derived
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -27,6 +29,9 @@ const (
 	filesPerTurn = 8
 	// QuietAfter is how long a log must have had no appends for its incomplete end to be sealed and summarized.
 	QuietAfter = 5 * time.Second
+	// surveyEvery is the time between two passes over all logs, which find the files that a follower has missed. All passes are of that kind for
+	// as long after a change of the partitions.
+	surveyEvery = 30 * time.Second
 )
 
 // Deps is what a Sealer needs of its node.
@@ -54,10 +59,16 @@ type Sealer struct {
 	logs  map[logID]*logState
 	peers peerNews
 	last  keptBuilder
+
+	due      map[logID]bool                        // the logs that had enough pending records at their last turn
+	explicit catalog.Subset[*internalv1.StreamDef] // the streams with seal_after
+
+	placement          []*internalv1.PartitionConfig
+	placedAt, surveyed time.Time
 }
 
 // NewSealer returns a sealer that does nothing until a Scheduler runs it.
-func NewSealer(d Deps) *Sealer { return &Sealer{Deps: d} }
+func NewSealer(d Deps) *Sealer { return &Sealer{Deps: d, logs: map[logID]*logState{}} }
 
 // Register adds the service for other nodes.
 func (s *Sealer) Register(to grpc.ServiceRegistrar) {
@@ -97,22 +108,47 @@ func (s *Sealer) Pass(ctx context.Context, pace *Pacer) (more bool) {
 	if r.now.Sub(s.last.usedAt) > keepBuilder {
 		s.last = keptBuilder{}
 	}
-	before := s.logs
-	s.logs = make(map[logID]*logState, len(before))
-	for _, def := range r.catalog.State.GetStreams() {
-		if !sealable(def) {
-			continue
+	logs, before := r.candidates(), s.logs
+	if s.due = map[logID]bool{}; s.surveyed.Equal(r.now) {
+		s.logs = make(map[logID]*logState, len(before))
+		s.Demand.keep(func(log logID) bool { return r.catalog.Streams[log.stream] != nil && r.hasReplica(log.p, s.Self) })
+	}
+	for _, log := range logs {
+		if def := r.catalog.Streams[log.stream]; def != nil && sealable(def) && r.hasReplica(log.p, s.Self) && ctx.Err() == nil {
+			more = r.visit(ctx, r.catalog.State.Partitions[log.p], log, def.Stream, before[log]) || more
 		}
-		for _, part := range r.catalog.State.Partitions {
-			log := logID{ids.PartitionID(part.Id), ids.StreamID(def.Stream.Id)}
-			if slices.Contains(part.Replicas, string(s.Self)) && ctx.Err() == nil {
-				more = r.visit(ctx, part, log, def.Stream, before[log]) || more
+	}
+	r.announce(ctx)
+	return more
+}
+
+// candidates returns the logs that may have work, ordered by stream. Most logs are sealed only on demand.
+func (r *round) candidates() (logs []logID) {
+	st := r.catalog.State
+	if !slices.Equal(r.placement, st.Partitions) {
+		r.placement, r.placedAt = st.Partitions, r.now
+	}
+	streams := r.explicit.Of(st.Streams, func(def *internalv1.StreamDef) bool {
+		_, explicit := catalog.SealAfter(def)
+		return explicit
+	})
+	if len(streams) > 0 {
+		streams = slices.Concat(streams, r.catalog.Aliases())
+	}
+	short := r.tight || slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return r.peers.needSpace(p.Replicas, r.now) })
+	if short || st.Archive != nil || r.now.Sub(r.placedAt) < surveyEvery || r.now.Sub(r.surveyed) >= surveyEvery {
+		streams, r.surveyed = st.Streams, r.now
+	}
+	logs = slices.AppendSeq(r.Demand.wanted(r.now), maps.Keys(r.due))
+	for _, def := range streams {
+		for _, part := range st.Partitions {
+			if slices.Contains(part.Replicas, string(r.Self)) {
+				logs = append(logs, logID{ids.PartitionID(part.Id), ids.StreamID(def.Stream.Id)})
 			}
 		}
 	}
-	s.Demand.keep(func(log logID) bool { return r.catalog.Streams[log.stream] != nil && r.hasReplica(log.p, s.Self) })
-	r.announce(ctx)
-	return more
+	slices.SortFunc(logs, func(a, b logID) int { return cmp.Or(cmp.Compare(a.stream, b.stream), cmp.Compare(a.p, b.p)) })
+	return slices.Compact(logs)
 }
 
 // Built announces a file that another builder has stored on the primary. Only the scheduler's goroutine may call it.
@@ -207,7 +243,11 @@ func (t *turn) plan() bool {
 	if t.pending = t.pending.From(t.end.Local); t.end.End-t.end.Local < ids.Offset(t.Limits.Shortest()) && !indexes {
 		return false
 	}
-	return len(t.pending) > 0 && t.waits != t.attempt()
+	if len(t.pending) == 0 {
+		return false
+	}
+	t.due[t.logID] = true
+	return t.waits != t.attempt()
 }
 
 // wantsWhole reports whether all of a log without seal_after is sealed, whoever reads it.

@@ -34,10 +34,7 @@ const (
 // Pass implements derived.Builder, and gives each of this node's replicas a turn. It is urgent: a query would have to do the same work.
 func (s *Service) Pass(ctx context.Context, _ *derived.Pacer) (more bool) {
 	c, present := s.Applied.Snapshot(), map[*logIndex]bool{}
-	for _, def := range c.State.Streams {
-		if !sample.IsStream(def.Stream) {
-			continue
-		}
+	for _, def := range s.streams.Of(c.State.Streams, func(def *internalv1.StreamDef) bool { return sample.IsStream(def.Stream) }) {
 		for _, p := range c.State.Partitions {
 			if x, _ := s.index(logID{ids.PartitionID(p.Id), ids.StreamID(def.Stream.Id)}); x != nil {
 				present[x] = true

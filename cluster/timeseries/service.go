@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/reading"
@@ -56,6 +57,7 @@ type Service struct {
 	scans     *semaphore.Weighted
 	headBytes atomic.Int64
 	bytesRead atomic.Int64
+	streams   catalog.Subset[*internalv1.StreamDef] // of samples
 
 	mu   sync.Mutex
 	logs map[logID]*logIndex

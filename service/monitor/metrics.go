@@ -44,6 +44,9 @@ type Metrics struct {
 	mu     sync.Mutex
 	counts map[string]*tally // by metric, for counters that are labeled with a stream or view
 
+	labelled   *internalv1.ClusterState // see labelsDue
+	labelledAt time.Time
+
 	receivers map[string]bool // that have series in notifications
 }
 
@@ -199,8 +202,22 @@ func hasMetrics(c *catalogcache.Snapshot, d *internalv1.ViewDef) bool {
 	return d != nil && !catalogcache.Hidden(d) && !d.GetAlert().GetBuiltIn() && (d.Table == 0 || !c.Streams[ids.StreamID(d.Table)].GetInternal())
 }
 
+// labelsDue reports whether the objects have changed since labels were last chosen, or a new ranking may be due.
+func (m *Metrics) labelsDue(st *internalv1.ClusterState, now time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if slices.Equal(m.labelled.GetStreams(), st.Streams) && slices.Equal(m.labelled.GetViews(), st.Views) && now.Sub(m.labelledAt) < rankEvery/5 {
+		return false
+	}
+	m.labelled, m.labelledAt = st, now
+	return true
+}
+
 // chooseLabels gives the streams and views with the most traffic labels of their own.
 func (m *Metrics) chooseLabels(c *catalogcache.Snapshot, t totals) {
+	if !m.labelsDue(c.State, t.at) {
+		return
+	}
 	streams, views := labelled(c)
 	traffic := make(map[ids.StreamID]uint64, len(t.views))
 	for _, v := range t.views {
