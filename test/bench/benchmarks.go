@@ -90,6 +90,8 @@ var benchmarks = []benchmark{
 		dir: "test/features/grow", presets: "-bench Growth -benchtime 1x"},
 	{name: "replace", summary: "a new select list for a large view, the p99 of another view meanwhile, and RECOMPUTE of one key; five minutes; -groups",
 		dir: "test/features/replace", presets: "-bench LargeView -benchtime 1x -groups 10000000"},
+	{name: "changes", summary: "the CPU time of an idle node and of a change, with 100 and 1,000 views",
+		dir: "test/bench/objects", presets: "-bench Changes -benchtime 1x"},
 	{name: "objects", summary: "a catalog with many streams, tables and views; -objects",
 		dir: "test/bench/objects", presets: "-bench Catalog -benchtime 1x -objects 10000"},
 	{name: "encryption", summary: "appends and scans with and without encryption",
