@@ -83,8 +83,8 @@ type Runtime struct {
 	ranges      sync.Pool // of *record.Delta; see shuffle.Part.Rows
 
 	// guarded by registry.mu
-	switches switches
-	stored   map[ids.PartitionID]bool // partitions that have, or may have, state here
+	widenings widenings
+	stored    map[ids.PartitionID]bool // partitions that have, or may have, state here
 }
 
 type viewPartition struct {

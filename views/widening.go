@@ -18,17 +18,17 @@ import (
 // A view is widened by building a copy of it. service/replacer swaps the two once their rows are equal and the views that read the old one can
 // continue from the new one. This file provides the evidence for both.
 
-// switches is what noteWidenings keeps between two states. registry.mu guards it.
-type switches struct {
+// widenings is what noteWidenings keeps between two states. registry.mu guards it.
+type widenings struct {
 	pending catalog.Subset[*internalv1.ViewDef] // replacements and patches
 	marked  []*view                             // the views that have one of the marks
 }
 
 // noteWidenings marks the copies that are being built, and the views that will switch to one. Called with registry.mu held.
 func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
-	views := slices.Concat(rt.switches.marked, rt.inheritance.patched)
+	views := slices.Concat(rt.widenings.marked, rt.inheritance.patched)
 	var widened []uint64
-	for _, def := range rt.switches.pending.Of(st.Views, func(def *internalv1.ViewDef) bool { return def.Replaces != 0 || catalog.IsPatch(def) }) {
+	for _, def := range rt.widenings.pending.Of(st.Views, func(def *internalv1.ViewDef) bool { return def.Replaces != 0 || catalog.IsPatch(def) }) {
 		if views = append(views, rt.reg.views[ids.StreamID(def.Id)]); catalog.IsWiderCopy(def) {
 			widened = append(widened, def.Replaces)
 		}
@@ -42,12 +42,12 @@ func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
 	views = slices.DeleteFunc(views, func(v *view) bool { return rt.reg.views[v.ID] != v })
 	slices.SortFunc(views, compareIDs)
 	some := false
-	rt.switches.marked = nil
+	rt.widenings.marked = nil
 	for _, v := range slices.Compact(views) {
 		pending, switching := catalog.IsWiderCopy(v.assigned), readers[v] || v.swapsWhenSecured() || v.patch != nil
 		v.pending.Store(pending)
 		if v.switching.Store(switching); pending || switching {
-			rt.switches.marked = append(rt.switches.marked, v)
+			rt.widenings.marked = append(rt.widenings.marked, v)
 			v.activate()
 		}
 		some = some || switching
