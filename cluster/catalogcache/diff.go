@@ -95,12 +95,12 @@ func (c *Snapshot) staleSince(was *internalv1.ClusterState) idSet {
 		stale.add(s.New.GetChangelogOf(), true)
 		tables = tables || s.Old != nil && len(s.Old.Stream.PrimaryKey) > 0
 	}
-	if len(stale) > 0 {
+	if len(stale) > 0 { // an alias has its topic's name
 		for _, s := range c.Aliases() {
 			stale.add(s.Stream.Id, stale[s.Stream.Log])
 		}
 	}
-	if tables {
+	if tables { // the rows of a table have the constraints of its log, and the names of the tables that it refers to
 		logs := maps.Clone(stale)
 		for _, s := range c.referring() {
 			logs.add(s.Stream.Id, slices.ContainsFunc(s.References, func(r *internalv1.ForeignKeyDef) bool { return stale[r.Table] }))
@@ -115,6 +115,7 @@ func (c *Snapshot) staleSince(was *internalv1.ClusterState) idSet {
 	for _, v := range catalog.Changes(was.PlainViews, c.State.PlainViews) {
 		stale[v.ID] = true
 	}
+	// A stale object gets a new pointer, so the objects that point to it become stale too, until none is added.
 	isStale := func(f *internalv1.Former) bool { return stale[f.Object] }
 	for known := 0; known < len(stale); {
 		known = len(stale)

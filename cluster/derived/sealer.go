@@ -29,8 +29,8 @@ const (
 	filesPerTurn = 8
 	// QuietAfter is how long a log must have had no appends for its incomplete end to be sealed and summarized.
 	QuietAfter = 5 * time.Second
-	// surveyEvery is the time between two passes over all logs, which find the files that a follower has missed. All passes are of that kind for
-	// as long after a change of the partitions.
+	// surveyEvery is the interval at which the sealer checks all logs, so that a follower finds the files that it has missed. For the same time
+	// after a change of the partitions, every pass checks all logs.
 	surveyEvery = 30 * time.Second
 )
 
