@@ -80,12 +80,12 @@ func (s *sink) prepareReplacement(ctx context.Context) error {
 
 // removeOthers deletes the rows whose keys are not in a commit that has all rows.
 func (s *sink) removeOthers(ctx context.Context, c *connect.Commit) error {
-	sole, shared, err := s.ownership(ctx)
+	sole, _, err := s.ownership(ctx)
 	if err != nil {
 		return err
 	}
-	if c.Resync && shared {
-		s.spec.Log.Warn("RESYNC deletes no rows, because another sink writes to the table", "table", s.to.sql(), "see", s.owners())
+	if c.Resync && !sole {
+		s.spec.Log.Warn("RESYNC deletes no rows, because the table may have rows of other writers", "table", s.to.sql(), "see", s.owners())
 		return nil
 	}
 	parts := make([]string, len(s.spec.Key))
@@ -97,17 +97,15 @@ func (s *sink) removeOthers(ctx context.Context, c *connect.Commit) error {
 		return err
 	}
 	others := fmt.Sprintf("FROM %s WHERE NOT EXISTS (SELECT 1 FROM %s WHERE _millrace_digest = %s)", s.to.sql(), kept, digest)
-	if !sole && !c.Resync {
+	if !sole {
 		rows, err := s.conn.query(ctx, "SELECT 1 "+others+" LIMIT 1")
 		if len(rows) > 0 {
 			return fmt.Errorf("table %s may have rows of other writers: %w", s.to.sql(), connect.ErrCantReplace)
 		}
 		return err
 	}
-	if _, err = s.conn.run(ctx, "DELETE "+others); err != nil {
-		return err
-	}
-	return s.setSoleWriter(ctx, true)
+	_, err = s.conn.run(ctx, "DELETE "+others)
+	return err
 }
 
 // markKept runs a statement for the target's rows that have the commit's keys.

@@ -294,8 +294,9 @@ func testSinkKeepsOthersRows(t *testing.T, given map[string]string, c *conn) {
 	if err := x.try(&connect.Commit{Whole: true, Resync: true}, []string{"1"}, []string{"2"}); err != nil {
 		t.Fatal(err)
 	}
-	x.write(true, []string{"1"}) // after RESYNC, the sink has written every row
-	expect(t, ask(t, c, "SELECT * FROM t"), "1")
+	expect(t, ask(t, c, "SELECT * FROM t"), "1\n2\n100")
+
+	ask(t, c, "DELETE FROM t WHERE id > 1")
 
 	newTarget(t, given, c, "t", "id bigint", 0).write(true, []string{"7"})
 	if err := x.try(&connect.Commit{Whole: true}, []string{"1"}); !errors.Is(err, connect.ErrCantReplace) {

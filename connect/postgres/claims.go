@@ -19,6 +19,9 @@ type claims struct {
 // completeKey is the key of a row which says that all of a sink's rows are recorded. Release bf9dab99 recorded none.
 const completeKey = 0
 
+// exclusiveKey is the key of a row which says that the target was empty when the sink first wrote to it.
+const exclusiveKey = 1
+
 // findClaims returns nil if the table does not exist and cannot be created, or if the user may not write to it.
 func (s *sink) findClaims(ctx context.Context, to *statements, create bool) (*claims, error) {
 	c := &claims{statements: to, name: quote(to.target.schema) + "." + quote(claimsTable), sink: int64(hashOf(s.spec.ID))}
@@ -60,6 +63,19 @@ func (c *claims) release() string {
 }
 
 func (c *claims) clear() string { return fmt.Sprintf("DELETE FROM %s WHERE sink = %d", c.name, c.sink) }
+
+// reset forgets the keys of a sink that starts over. With first, the sink has not written yet.
+func (c *claims) reset(first bool) string {
+	sql := fmt.Sprintf("%s AND key <> %d; %s", c.clear(), exclusiveKey, c.markComplete())
+	if first {
+		sql += fmt.Sprintf("; INSERT INTO %s SELECT %d, %d WHERE NOT EXISTS (SELECT FROM %s) ON CONFLICT DO NOTHING", c.name, c.sink, exclusiveKey, c.target.rows())
+	}
+	return sql
+}
+
+func (c *claims) exclusive() string {
+	return fmt.Sprintf("EXISTS (SELECT FROM %s WHERE sink = %d AND key = %d)", c.name, c.sink, exclusiveKey)
+}
 
 func (c *claims) markComplete() string {
 	return fmt.Sprintf("INSERT INTO %s VALUES (%d, %d) ON CONFLICT DO NOTHING", c.name, c.sink, completeKey)

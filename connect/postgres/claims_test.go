@@ -57,7 +57,7 @@ func TestSystemSinkDeletesOnlyItsOwnRows(t *testing.T) {
 	expect(t, rows(), "a app c other NULL")
 	expect(t, x.keys(), "NULL a app c")
 	x.resync(changeOf(t, s, "c"))
-	expect(t, rows(), "c other")
+	expect(t, rows(), "a app c other NULL")
 	expect(t, ask(t, c, "SELECT k FROM kid"), "a")
 
 	// A sink of release bf9dab99 has recorded no keys. It must neither keep its old rows silently nor delete what may be another writer's.
@@ -66,14 +66,25 @@ func TestSystemSinkDeletesOnlyItsOwnRows(t *testing.T) {
 	if err := x.Write(t.Context(), x.commit(true, changeOf(t, s, "c"))); !errors.Is(err, connect.ErrCantReplace) || !strings.Contains(err.Error(), "RESYNC") {
 		t.Errorf("with rows of unknown origin: %v", err)
 	}
-	expect(t, rows(), "c other")
 	x.resync(changeOf(t, s, "c"))
 	x.write(true, changeOf(t, s, "d"))
-	expect(t, rows(), "d")
+	expect(t, rows(), "a app d other NULL")
 	if err := x.Sink.(connect.Dropper).Drop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	expect(t, ask(t, c, "SELECT count(*) FROM _millrace_keys"), "0")
+}
+
+func TestSystemResyncCleansATableThatWasEmpty(t *testing.T) {
+	given, c := server(t)
+	schema := newSchema(t, c)
+	ask(t, c, "SET search_path = "+schema+"; CREATE TABLE t (k text PRIMARY KEY)")
+	s := columns(t, "k text")
+	x := newTarget(t, given, schema+".t", s, 0)
+	x.write(true, changeOf(t, s, "a"), changeOf(t, s, "b"))
+	ask(t, c, "INSERT INTO t VALUES ('stray')")
+	x.resync(changeOf(t, s, "a"))
+	expect(t, ask(t, c, "SELECT string_agg(k, ' ') FROM t"), "a")
 }
 
 func TestSystemSinkCreatesReplicaIdentity(t *testing.T) {

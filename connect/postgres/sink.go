@@ -251,7 +251,7 @@ func (s *sink) write(ctx context.Context, c *connect.Commit) error {
 	}
 	w := &writer{conn: s.conn, to: s.to, replace: c.Whole && c.Previous != 0}
 	if claims := s.to.claims; claims != nil && (s.unwritten || c.Previous == 0) {
-		if err := s.conn.run(ctx, claims.clear()+"; "+claims.markComplete()); err != nil {
+		if err := s.conn.run(ctx, claims.reset(c.Previous == 0)); err != nil {
 			return err
 		}
 	}

@@ -37,16 +37,16 @@ func (w *writer) write(ctx context.Context, c *connect.Commit) error {
 	return w.removeUnseen(ctx, c.Resync)
 }
 
-// removeUnseen deletes the rows that the sink has written and the commit lacks. RESYNC also deletes rows of unknown origin, because the user asked for that.
+// removeUnseen deletes the rows that the sink has written and the commit lacks. In a table that was empty at first, RESYNC also deletes rows of
+// unknown origin.
 func (w *writer) removeUnseen(ctx context.Context, resync bool) error {
 	claims, unseen := w.to.claims, w.to.unseen()
 	sql := "ANALYZE " + seenTable
 	switch {
-	case resync && claims == nil:
-		sql += fmt.Sprintf("; DELETE FROM %s t WHERE %s", w.to.target.rows(), unseen)
+	case claims == nil:
 	case resync:
-		sql += "; " + claims.remove(unseen+" AND "+claims.notForeign())
-	case claims != nil:
+		sql += "; " + claims.remove(fmt.Sprintf("%s AND (%s OR %s AND %s)", unseen, claims.own(), claims.exclusive(), claims.notForeign()))
+	default:
 		sql += "; " + claims.remove(unseen+" AND "+claims.own())
 	}
 	if err := w.conn.run(ctx, sql); err != nil {
@@ -61,7 +61,7 @@ func (w *writer) removeUnseen(ctx context.Context, resync bool) error {
 			return err
 		}
 		if row != nil {
-			return fault.Wrap(fault.Invalid, connect.ErrCantReplace, "table %s has rows that the sink may or may not have written, such as %.200s; ALTER SINK ... RESYNC deletes them", w.to.table, row[0])
+			return fault.Wrap(fault.Invalid, connect.ErrCantReplace, "table %s has rows that the sink may or may not have written, such as %.200s; delete those that are stale, and run ALTER SINK ... RESYNC", w.to.table, row[0])
 		}
 	}
 	if claims == nil {
