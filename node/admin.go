@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/access"
-	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/auth"
@@ -20,7 +19,7 @@ import (
 // firstAccess returns the roles of a cluster that this node bootstraps: the superuser admin if there is a password file or TLS is required.
 // Otherwise it returns nil, and authentication is off.
 func (c Config) firstAccess() (*internalv1.Access, error) {
-	if c.AdminPassword == "" && c.TLSMode() != certs.Require {
+	if !c.asksForAuthentication() {
 		return nil, nil
 	}
 	admin := &internalv1.RoleDef{Id: access.FirstRole, Name: access.Admin, Superuser: true, Login: true}

@@ -73,7 +73,7 @@ func (n *Node) composeAuth() error {
 	n.audit = audit.New(audit.Deps{Node: n.coord.Name(), Applied: &n.applied, Chores: &n.chores, Logger: n.log})
 	token, _ := access.NewToken()
 	n.gate = &auth.Gate{
-		Applied: &n.applied, Scope: n.scope, Logins: access.NewLogins(n.readiness.Admit, n.applied.Policy, n.audit.Record, token), Audit: n.audit,
+		Applied: &n.applied, Scope: n.scope, Logins: access.NewLogins(n.admit, n.applied.Policy, n.audit.Record, token), Audit: n.audit,
 		Certs: n.ports.certs, TLS: n.ports.mode, Providers: &sso.Verifier{Applied: &n.applied}, Coord: n.coord,
 	}
 	n.gate.Logins.JWTs = n.gate.Providers

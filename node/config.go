@@ -60,7 +60,7 @@ type Config struct {
 
 	HTTPOrigins []string // the sites whose pages may use /sql and /subscribe
 
-	// AdminPassword names a file with the password of the superuser admin, for a cluster that is bootstrapped here. Without it, admin
+	// AdminPassword names a file with the password of the superuser admin, with which this node turns authentication on. Without it, admin
 	// authenticates with a certificate or through the data directory.
 	AdminPassword string
 

@@ -33,7 +33,7 @@ func (a Addresses) warnIfUnauthenticated(log *slog.Logger) {
 }
 
 // checkExposure refuses to bootstrap a cluster without certificates that other machines can reach, because any of them could read and change
-// everything. An existing cluster only gets a warning.
+// everything. An existing cluster only needs authentication; see requireAuthentication.
 func (p *ports) checkExposure(cfg Config, bootstraps func() (bool, error), log *slog.Logger) error {
 	if p.certs != nil || cfg.Insecure {
 		return nil
@@ -53,6 +53,7 @@ func (p *ports) checkExposure(cfg Config, bootstraps func() (bool, error), log *
 	if open == "" {
 		return nil
 	}
+	p.unprotected = open
 	founds, err := bootstraps()
 	if err != nil {
 		return err

@@ -308,6 +308,9 @@ func (n *Node) announce(ctx, gctx context.Context, ready func(Addresses) error) 
 	defer poll.Stop()
 	for {
 		if n.readiness.CompleteStart() {
+			if err := n.requireAuthentication(ctx); err != nil {
+				return err
+			}
 			tick, _ := n.coord.LastTick()
 			n.written.Start(tick)
 			n.readiness.MarkServing()

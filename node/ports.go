@@ -16,6 +16,8 @@ import (
 
 // ports are a node's listening sockets and the certificates that protect them.
 type ports struct {
+	unprotected string // a flag and its address, if other machines can reach that without certificates, and without --insecure
+
 	mode   certs.Mode
 	certs  *certs.Store // nil without TLS
 	dialer *certs.Dialer

@@ -101,9 +101,8 @@ func TestReadmeTurnsAuthenticationOn(t *testing.T) {
 		case "serve":
 			n.Args = []string{"--certs", dir}
 			n.Restart()
-			rows, err := process.Query(stranger, "SHOW PROBLEMS")
-			if err != nil || len(rows) != 1 || rows[0][0] != "authentication_off" || !strings.Contains(n.Log(), "authentication is off although TLS is on") {
-				t.Errorf("TLS without authentication is not reported: %v, %v", rows, err)
+			if _, err := process.Query(stranger, "SELECT 1"); process.SQLState(err) != "28P01" {
+				t.Errorf("a client without a password, after the restart with certificates: %v", err)
 			}
 			continue
 		case "sql":
@@ -195,11 +194,12 @@ $serve --insecure >ready &
 read line <ready
 "$0" sql -c 'SHOW PROBLEMS'
 kill $!
-wait`
+wait
+! $serve`
 	cmd := exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", script, process.Binary(t))
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()
-	for _, want := range []string{"--insecure", "authentication is off, and other machines can reach this node", "authentication_off"} {
+	for _, want := range []string{"--insecure", "authentication is off, and other machines can reach this node", "authentication_off", "and authentication is off, so any of them"} {
 		if err != nil || !strings.Contains(string(out), want) {
 			t.Fatalf("want %q: %v\n%s", want, err, out)
 		}
