@@ -406,6 +406,8 @@ func (p *Plan) PlannerFault(now *Plan) string {
 	switch {
 	case count(now, (*Expr).removesPadding) > count(p, (*Expr).removesPadding):
 		return "a comparison with CHAR"
+	case count(now, (*Agg).listsInSharedOrder) > count(p, (*Agg).listsInSharedOrder):
+		return "several aggregates that list values"
 	case p.Revision >= Revision:
 		return ""
 	case slices.Contains(now.Notes, storedFilteredSessions) && !slices.Contains(p.Notes, storedFilteredSessions):
@@ -424,6 +426,11 @@ func (p *Plan) PlannerFault(now *Plan) string {
 }
 
 func (a *Agg) hasOrder() bool { return len(a.Order) > 0 }
+
+// listsInSharedOrder reports whether an aggregate is sorted by its own argument among other columns. Before 0.6.0, that needed ORDER BY.
+func (a *Agg) listsInSharedOrder() bool {
+	return len(a.Order) > 1 && slices.ContainsFunc(a.Order, func(k SortKey) bool { return k.Col == a.Arg })
+}
 
 // HasBothBoundsInKey reports whether the key of a view includes the start and the end of a window. Before 0.6.0, a join could not look up such a key.
 func (p *Plan) HasBothBoundsInKey() bool {

@@ -332,6 +332,7 @@ func showsOrder(a *tree.Aggregate) bool {
 
 // orderAggregates gives the order of the input to the aggregates that show an order and have none of their own.
 func (q *selection) orderAggregates() {
+	var lists []*tree.Aggregate
 	for _, a := range q.aggs {
 		if a.Arg != nil && a.Arg.Kind == plan.ExprConst && len(a.More) == 0 { // equal values are stored once if they have no order
 			continue
@@ -339,8 +340,27 @@ func (q *selection) orderAggregates() {
 		// jsonb_object_agg keeps the last value of a repeated key.
 		picks := a.Func == plan.AggJSONBObjectAgg || a.Func == plan.AggFirst || a.Func == plan.AggLast
 		if showsOrder(a) || picks && len(a.Order) == 0 && !a.Distinct {
-			a.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
+			if a.Order = q.a.sortNodes(q.a.RowOrder(q.rel)); !picks && a.Func != plan.AggUser && !a.ListsElementsOf(q.rel) {
+				lists = append(lists, a)
+			}
 		}
+	}
+	shareOrder(lists)
+}
+
+// shareOrder makes aggregates list their rows in one order, so that their elements belong together. Each would otherwise break ties by its own values.
+func shareOrder(lists []*tree.Aggregate) {
+	var order []tree.OrderNode
+	for _, a := range lists {
+		if !slices.ContainsFunc(order, func(k tree.OrderNode) bool { return tree.Same(k.Node, a.Arg) }) {
+			order = append(order, tree.OrderNode{Node: a.Arg})
+		}
+	}
+	if len(order) < 2 {
+		return
+	}
+	for _, a := range lists {
+		a.Order = slices.Concat(a.Order, order)
 	}
 }
 

@@ -391,12 +391,15 @@ func (b *Binder) frameDistance(n *tree.Node, t record.Type, preceding bool) (_ s
 
 // orderWindows gives the order of the input to the window functions that show an order and have none of their own.
 func (q *selection) orderWindows() {
+	var lists []*tree.Aggregate
 	for _, o := range q.overs {
 		if len(o.Order) > 0 {
 			continue
 		}
 		if showsOrder(o.Agg) {
-			o.Agg.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
+			if o.Agg.Order = q.a.sortNodes(q.a.RowOrder(q.rel)); o.Agg.Func != plan.AggUser {
+				lists = append(lists, o.Agg)
+			}
 		}
 		// Without ORDER BY all rows are peers, and an order must not change that for ranks or for RANGE frames.
 		positional, whole := false, o.Frame.Start.Unbounded && o.Frame.End.Unbounded
@@ -412,6 +415,7 @@ func (q *selection) orderWindows() {
 			o.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
 		}
 	}
+	shareOrder(lists)
 }
 
 // applyOver adds the window functions, those over the same rows in the same order as one operator.

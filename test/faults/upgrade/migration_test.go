@@ -145,7 +145,7 @@ func verifyViews(t *testing.T, n *process.Node) {
 
 // TestMigratedViews checks that the upgrade replaces only the affected views of the releases' scripts.
 func TestMigratedViews(t *testing.T) {
-	for release, want := range map[string]string{"47d7088": "filtered", "bf9dab99": "", "20086f11": "pulse_gaps rises scrubbed", "4eaa22e0": "", "14ea9513": ""} {
+	for release, want := range map[string]string{"47d7088": "filtered", "bf9dab99": "", "20086f11": "listed pulse_gaps rises scrubbed", "4eaa22e0": "listed", "14ea9513": "listed"} {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			n := process.New(t)
