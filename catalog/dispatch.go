@@ -85,7 +85,7 @@ func applyToCluster(w *workingState, cmd header, res *internalv1.CommandResult, 
 	case *internalv1.Command_ChangeAccess:
 		return changeAccess(w, cmd, res, op.ChangeAccess)
 	case *internalv1.Command_ChangeLocks:
-		return changeLocks(w, op.ChangeLocks)
+		return changeLocks(w, cmd, op.ChangeLocks)
 	}
 	return errNoRule
 }

@@ -71,7 +71,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	for _, s := range st.Sinks {
 		keepIdentity(st, s.Connector, s.Id, r.At)
 	}
-	st.ClusterId, st.Members, st.Locks = r.Cluster, nil, nil
+	st.ClusterId, st.Members, st.Locks, st.TableLocks = r.Cluster, nil, nil, nil
 	st.Index += IndexGap
 	st.NextObjectId += objectGap
 	if st.LastBroker > 0 {

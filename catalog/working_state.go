@@ -37,7 +37,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups, Queues: st.Queues, QueueStateLog: st.QueueStateLog,
 		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId, RuleFiles: st.RuleFiles, MigratedBelow: st.MigratedBelow,
 		Erasures: st.Erasures, ErasedIndex: st.ErasedIndex, History: st.History,
-		ForcedTicks: st.ForcedTicks, ProjectObjects: st.ProjectObjects, AddsPartitions: st.AddsPartitions,
+		ForcedTicks: st.ForcedTicks, ProjectObjects: st.ProjectObjects, AddsPartitions: st.AddsPartitions, TableLocks: st.TableLocks,
 	}
 }
 

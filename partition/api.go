@@ -19,6 +19,10 @@ type AppendRequest struct {
 	// UnchangedSince, if not 0, is a closed tick: the batch is refused (fault.Conflict, ReasonChanged) when the stream
 	// has any record here that is stamped above it.
 	UnchangedSince ids.Tick
+	// ReadTick, if not 0, is an earlier tick than UnchangedSince, at which the batch's transaction locked its rows. The batch is rejected with
+	// replica.ReasonContended if SQL may have written or locked one of them since. A bulk transaction is instead ended if its table has been
+	// locked or altered since.
+	ReadTick ids.Tick
 	// Keys are hashes of the keys that a table's batch changes. With UnchangedSince only their records must not be above the tick, nor those of a
 	// transaction that hasn't ended; without keys, nobody's.
 	Keys []uint64

@@ -18,7 +18,7 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 	last := h.cluster.state
 	h.cluster.state = st
 	newCatalog := last == nil || !slices.Equal(last.Streams, st.Streams) || last.NextObjectId != st.NextObjectId || last.Replicas != st.Replicas ||
-		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) ||
+		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) || !slices.Equal(last.TableLocks, st.TableLocks) ||
 		last.Version != st.Version || !catalog.SameErasures(last, st) || !replica.SameReservations(last, st)
 	if newCatalog {
 		h.cluster.cat = h.cluster.cat.Next(last, st)

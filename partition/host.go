@@ -210,7 +210,7 @@ func (h *Host) Append(req AppendRequest, done func(replica.AppendResult, error))
 				Uncompressed: b.UncompressedBytes, PayloadLen: uint32(len(b.Payload)), PayloadCRC: b.Crc32C,
 			},
 			Payload: b.Payload, Lease: req.Lease, RecordBytes: int64(b.UncompressedBytes), WriterSchema: b.Schema, SeenTick: req.SeenTick, UnchangedSince: req.UnchangedSince, FixedBase: req.Generated,
-			Keys: req.Keys, Claims: req.Claims, Ends: req.Ends, Prepares: req.Prepares, Urgent: req.Urgent, Width: b.Width,
+			ReadTick: req.ReadTick, Keys: req.Keys, Claims: req.Claims, Ends: req.Ends, Prepares: req.Prepares, Urgent: req.Urgent, Width: b.Width,
 			Done: h.counts.counted(Log{req.Partition, req.Stream}, len(b.Payload), done),
 		}
 		if req.Kafka {

@@ -223,7 +223,7 @@ func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 	}
 	switch st := st.(type) {
 	case *syntax.Select:
-		if st.Lock != nil && s.tx.IsOpen() || txn.ObservesLocks(st) { // lock all rows now, because the transaction may change them later
+		if st.Lock != nil && s.tx.IsOpen() || s.tx.NeedsRowLocks(st) { // lock all rows now, because the transaction may change them later
 			kept := &result.Buffer{Limit: txn.MaxBufferedBytes}
 			var tag string
 			tag, err = s.writer.WithLocks(ctx, st, kept, s.dispatch)

@@ -182,7 +182,7 @@ func (s *Session) RunNested(ctx context.Context, st syntax.Statement, out result
 			return "", err
 		}
 	}
-	if txn.ObservesLocks(st) {
+	if s.tx.NeedsRowLocks(st) {
 		return s.writer.WithLocks(ctx, st, out, s.dispatch)
 	}
 	return s.dispatch(ctx, st, out)
@@ -208,7 +208,7 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 	case *syntax.SetConstraints:
 		return s.tx.SetConstraints(ctx, st, out)
 	case *syntax.LockTable:
-		return s.locks.LockTables(ctx, st, out)
+		return s.locks.LockTables(ctx, st)
 	case *syntax.Show:
 		return s.show.Show(ctx, st, out)
 	case *syntax.Describe:

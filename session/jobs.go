@@ -15,6 +15,7 @@ func (srv *Server) forJob(job *internalv1.Job) *Session {
 		who = c.Policy.Acting(job.Owner).ForMaintenance()
 	}
 	s := New(srv, who)
+	s.tx.TableLocks = nil // the holder may be waiting for the job
 	if def := c.Streams[ids.StreamID(job.Object)]; def.GetTemporary() != nil {
 		s.auth.TempSchema, _ = c.Split(def.Stream.Name)
 	}

@@ -59,7 +59,12 @@ type Session struct {
 }
 
 // Own returns a session with the privileges of the node.
-func Own(srv *Server) *Session { return New(srv, access.Node) }
+// It ignores LOCK TABLE, because it may run a job for which the lock's holder is waiting.
+func Own(srv *Server) *Session {
+	s := New(srv, access.Node)
+	s.tx.TableLocks = nil
+	return s
+}
 
 // New returns a session with default settings for an authenticated client.
 func New(srv *Server, who access.Identity) *Session {
@@ -86,6 +91,7 @@ func New(srv *Server, who access.Identity) *Session {
 	s.admin = admin.New(&c.Admin, s.auth, s.tx)
 	s.queues = queuesql.Executor{Config: &c.Queues, Names: s.names, Auth: s.auth, Tx: s.tx, Reader: s.reader, Writer: s.writer}
 	s.locks = locks.New(c.Catalog, c.Member, c.Lifetime, c.Log, s.tx, s.reader)
+	s.tx.TableLocks = s.locks
 	s.listener = srv.notify.NewClient(s.tx, s.reader)
 	return s
 }

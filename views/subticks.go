@@ -59,6 +59,6 @@ func (r *Reader) applyingBulk(targets []*target) error {
 	if !slices.ContainsFunc(targets, unfinished) {
 		return nil
 	}
-	return fault.New(fault.Unavailable, "%q cannot be read until it has applied a large UPDATE, DELETE or TRUNCATE; "+
+	return fault.New(fault.Unavailable, "%q cannot be read until it has applied a large COPY, UPDATE, DELETE or TRUNCATE; "+
 		"retry later, or wait longer by raising the session's statement_timeout and the node's --statement-timeout", v.Name).WithReason(ReasonNotReadable)
 }

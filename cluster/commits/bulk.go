@@ -22,7 +22,7 @@ import (
 const (
 	// bulkHeartbeat is how often a bulk transaction shows the partitions that it is alive. They abort a transaction after 30 idle seconds.
 	bulkHeartbeat = 5 * time.Second
-	// bulkPatience is how long a bulk transaction retries one request, including the wait for a table's lock.
+	// bulkPatience is how long a bulk transaction retries one request, including one wait for a table's lock.
 	bulkPatience = 20 * time.Second
 )
 
@@ -31,14 +31,15 @@ const (
 type Bulk struct {
 	srv        *Server
 	id         uint64
-	lockLog    ids.StreamID                                // holds the transaction open in every partition
-	partitions []ids.PartitionID                           // of the tables, in ascending order
-	last       map[ids.PartitionID]*internalv1.CommitBatch // not sent yet, because the last batch in a log must prepare it
-	stop       func()                                      // ends the heartbeats, and waits for that
+	lockLog    ids.StreamID                         // holds the transaction open in every partition
+	partitions []ids.PartitionID                    // of the tables, in ascending order
+	last       map[logPlace]*internalv1.CommitBatch // not sent yet, because the last batch in a log must prepare it
+	stop       func()                               // ends the heartbeats, and waits for that
 	decided    bool
 }
 
 // BeginBulk locks tables, by their logs, in all their partitions. A tick that is issued afterwards includes every change that precedes the transaction.
+// It fails with replica.ReasonTableBusy if other transactions keep a table for bulkPatience.
 func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, error) {
 	log, err := s.ownLog(ctx, internaltable.Claims)
 	if err != nil {
@@ -47,7 +48,7 @@ func (s *Server) BeginBulk(ctx context.Context, tables []ids.StreamID) (*Bulk, e
 	partitions, width := lockedPartitions(s.State(), tables)
 	b := &Bulk{
 		srv: s, id: logformat.BulkID(rand.Uint64()), lockLog: log, partitions: partitions,
-		last: map[ids.PartitionID]*internalv1.CommitBatch{}, stop: func() {},
+		last: map[logPlace]*internalv1.CommitBatch{}, stop: func() {},
 	}
 	// The partitions are locked in order, so that two bulk transactions cannot deadlock.
 	for _, batch := range b.emptyBatches() {
@@ -98,15 +99,16 @@ func (b *Bulk) emptyBatches() []*internalv1.CommitBatch {
 	return out
 }
 
-// Write appends batches to one of the locked tables, which must be the same in all calls. Conditions and claims are ignored.
+// Write appends batches to the locked tables. Conditions and claims are ignored.
 func (b *Bulk) Write(ctx context.Context, writes []Write) error {
 	var ready []*internalv1.CommitBatch
 	for _, w := range writes {
+		at := logPlace{w.Partition, w.Log}
 		for _, batch := range w.Batches {
-			if held := b.last[w.Partition]; held != nil {
+			if held := b.last[at]; held != nil {
 				ready = append(ready, held)
 			}
-			b.last[w.Partition] = &internalv1.CommitBatch{Partition: uint32(w.Partition), Log: uint64(w.Log), Batch: batch.Batch}
+			b.last[at] = &internalv1.CommitBatch{Partition: uint32(w.Partition), Log: uint64(w.Log), Batch: batch.Batch}
 		}
 	}
 	_, err := b.send(ctx, ready)
@@ -121,6 +123,7 @@ func (b *Bulk) send(ctx context.Context, batches []*internalv1.CommitBatch) (*at
 	for i, msg := range batches {
 		pieces[i] = piece{at: i, msg: msg}
 	}
+	busy := false
 	return retry.Call(patient, betweenTries, func(int) (*attempt, bool, error) {
 		t := &attempt{srv: b.srv, id: b.id, bases: [][]ids.Offset{make([]ids.Offset, len(pieces))}, partitions: map[ids.PartitionID]ids.Epoch{}}
 		err := t.write(patient, pieces)
@@ -132,7 +135,10 @@ func (b *Bulk) send(ctx context.Context, batches []*internalv1.CommitBatch) (*at
 		case ctx.Err() != nil || fault.HasReason(err, storage.ReasonDiskFull) || !transient(err) && patient.Err() == nil:
 			return nil, false, err
 		}
-		return nil, true, fault.Wrap(fault.Unavailable, err, "the table is locked or unavailable, and nothing was changed")
+		if busy = fault.HasReason(err, replica.ReasonTableBusy) || busy && patient.Err() != nil; busy {
+			return nil, true, fault.Wrap(fault.Unavailable, err, "the table is locked, and nothing was changed").WithReason(replica.ReasonTableBusy)
+		}
+		return nil, true, fault.Wrap(fault.Unavailable, err, "the table is unavailable, and nothing was changed")
 	})
 }
 
@@ -143,14 +149,15 @@ func errBulkAborted() error {
 	return fault.New(fault.Unavailable, "the statement was aborted because a partition moved or stalled, and nothing was changed; retry").WithReason(ReasonAborted)
 }
 
-// Commit makes all writes take effect at one tick, which is a multiple of step. The errors are those of Server.Commit.
-func (b *Bulk) Commit(ctx context.Context, step ids.Tick) (ids.Tick, error) {
+// Commit makes all writes take effect at one tick, which is a multiple of step. checked is a tick at which the caller has found the tables
+// unaltered, and not locked by a session. The errors are those of Server.Commit.
+func (b *Bulk) Commit(ctx context.Context, step, checked ids.Tick) (ids.Tick, error) {
 	b.stop()
 	// The limit on a transaction's age protects against an abort that has been forgotten. Here each partition confirms that it has seen none.
 	begun := b.srv.Newest()
 	batches := slices.AppendSeq(b.emptyBatches(), maps.Values(b.last))
 	for _, batch := range batches {
-		batch.Prepares = true
+		batch.Prepares, batch.ReadTick = true, uint64(checked)
 	}
 	t, err := b.send(ctx, batches)
 	if err != nil {

@@ -27,8 +27,9 @@ type Write struct {
 	Log       ids.StreamID
 	// Since, if not 0, is the closed tick as of which the batches were made: the transaction is refused when a key that they change has been
 	// changed by another since.
-	Since   ids.Tick
-	Batches []Batch // in their order
+	Since    ids.Tick
+	ReadTick ids.Tick // see partition.AppendRequest; only Server.Commit obeys it
+	Batches  []Batch  // in their order
 }
 
 // Batch is some records, and hashes of the keys that they change where Write.Since is set. It has no producer.
@@ -165,7 +166,7 @@ func (t *attempt) prepare(whole context.Context, writes []Write) error {
 		for k, b := range w.Batches {
 			p := piece{i, k, &internalv1.CommitBatch{
 				Partition: uint32(w.Partition), Log: uint64(w.Log), Batch: b.Batch, UnchangedSince: uint64(w.Since), Keys: b.Keys, Claims: claimsMessage(b.Claims), Prepares: k == len(w.Batches)-1,
-				Kafka: b.Kafka,
+				Kafka: b.Kafka, ReadTick: uint64(w.ReadTick),
 			}}
 			if b.Claims != nil {
 				p.msg.UnchangedSince = 0

@@ -42,7 +42,7 @@ func (s *Server) startWrite(req *internalv1.CommitWriteRequest, done func(*inter
 func appendRequest(transaction uint64, b *internalv1.CommitBatch) partition.AppendRequest {
 	return partition.AppendRequest{
 		Partition: ids.PartitionID(b.Partition), Stream: ids.StreamID(b.Log), Batch: b.Batch, UnchangedSince: ids.Tick(b.UnchangedSince), Keys: b.Keys,
-		Claims: claimsOf(b.Claims), Transaction: transaction, Prepares: b.Prepares, Ends: streamsOf(b.Ends), Kafka: b.Kafka,
+		Claims: claimsOf(b.Claims), Transaction: transaction, Prepares: b.Prepares, Ends: streamsOf(b.Ends), Kafka: b.Kafka, ReadTick: ids.Tick(b.ReadTick),
 	}
 }
 

@@ -178,7 +178,11 @@ func (s *Set) Writes() (out []Write) {
 		if l.shared != nil {
 			l.shared.flush()
 			for _, b := range l.shared.full {
-				w.Batches = append(w.Batches, Batch{Batch: b.Batch, Claims: &replica.Claims{Since: l.shared.since, Relies: b.Keys}})
+				claims := &replica.Claims{Since: l.shared.since, Relies: b.Keys}
+				for _, key := range b.Keys {
+					claims.Breaks = append(claims.Breaks, replica.SharedFact(key))
+				}
+				w.Batches = append(w.Batches, Batch{Batch: b.Batch, Claims: claims})
 			}
 		}
 		out = append(out, w)

@@ -3,15 +3,20 @@ package commits
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 )
 
 // maxUnreplicatedBytes bounds one atomic write, because it delays all partitions of the node.
 const maxUnreplicatedBytes = 1 << 20
+
+// unreplicatedTries bounds the attempts at an atomic write without conditions, to about 50 ms.
+const unreplicatedTries = 32
 
 // unreplicated reports whether this node has the only replica of all partitions of the writes.
 func (s *Server) unreplicated(writes []Write) bool {
@@ -31,7 +36,7 @@ func (s *Server) commitUnreplicated(ctx context.Context, seen ids.Tick, writes [
 	var reqs []partition.AppendRequest
 	for _, w := range writes {
 		for _, b := range w.Batches {
-			if size += len(b.Payload); b.Claims != nil || size > maxUnreplicatedBytes {
+			if size += len(b.Payload); b.Claims != nil || w.ReadTick != 0 || size > maxUnreplicatedBytes {
 				return res, false, nil
 			}
 			reqs = append(reqs, partition.AppendRequest{Partition: w.Partition, Stream: w.Log, Batch: b.Batch, SeenTick: seen, UnchangedSince: w.Since, Keys: b.Keys, Kafka: b.Kafka, Checked: true})
@@ -42,8 +47,12 @@ func (s *Server) commitUnreplicated(ctx context.Context, seen ids.Tick, writes [
 		err     error
 	}
 	got := make(chan answer, 1)
-	if !s.Logs.AppendTogether(reqs, func(results []replica.AppendResult, err error) { got <- answer{results, err} }) {
-		return res, false, nil
+	// The usual obstacle is a tick that is just opening. Records for streams wait for it, because markers would leave gaps in their offsets.
+	patient := !slices.ContainsFunc(writes, func(w Write) bool { return w.Since != 0 })
+	for tries := 1; !s.Logs.AppendTogether(reqs, func(results []replica.AppendResult, err error) { got <- answer{results, err} }); tries++ {
+		if !patient || tries == unreplicatedTries || retry.Pause(ctx, time.Duration(tries)*100*time.Microsecond) != nil {
+			return res, false, nil
+		}
 	}
 	select {
 	case a := <-got:

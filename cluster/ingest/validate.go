@@ -158,3 +158,13 @@ func knowsReading(def *streamv1.Stream, placedBy uint32) bool {
 	schema := placedBy - 1
 	return schema == def.Schema || int(schema) >= len(def.Schemas) || proto.Equal(def.Schemas[schema].Reading, def.Reading)
 }
+
+// CheckRecords applies the checks of Append to records that a transaction will commit.
+func (ap *Appender) CheckRecords(ctx context.Context, def *streamv1.Stream, records []*millracev1.Record) error {
+	for i, r := range records {
+		if size := len(r.Key) + len(r.Value); size > ap.MaxRecordBytes {
+			return RecordTooLarge(i, size, ap.MaxRecordBytes)
+		}
+	}
+	return ap.checkWritable(ctx, def, false)
+}

@@ -61,6 +61,12 @@ type statementSpill struct {
 	framed []byte         // the block that is being appended
 }
 
+// NewSpill returns temporary disk space for one statement. end frees it.
+func (gw *Gateway) NewSpill() (space operator.Spill, end func() error) {
+	s := &statementSpill{space: gw.spill}
+	return s, s.end
+}
+
 // NewRun implements operator.Spill.
 func (s *statementSpill) NewRun() (operator.SpillRun, error) {
 	if s.file == nil {

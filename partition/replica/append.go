@@ -20,6 +20,7 @@ type Request struct {
 	RecordBytes    int64                     // uncompressed
 	SeenTick       ids.Tick                  // the batch is stamped no lower
 	UnchangedSince ids.Tick                  // if not 0, the append fails when its keys have changed after this tick
+	ReadTick       ids.Tick                  // see partition.AppendRequest
 	Keys           []uint64                  // hashes of the changed keys; none means any key
 	Claims         *Claims                   // of a cluster transaction, instead of Keys
 	Ends           []ids.StreamID            // the logs in which a Kafka transaction ends together with this cluster transaction
@@ -182,6 +183,10 @@ func (sq *Sequencer) admit(now time.Duration, q *Request) {
 	}
 	if sq.conflicts.changed(q) {
 		sq.refuse(q, fault.New(fault.Conflict, "partition %d: stream %d has records newer than tick %d", sq.log.id, q.Stream, q.UnchangedSince).WithReason(ReasonChanged))
+		return
+	}
+	if err := sq.conflicts.checkLocks(q); err != nil {
+		sq.refuse(q, err)
 		return
 	}
 	if err := sq.conflicts.checkReservations(q); err != nil {

@@ -36,7 +36,8 @@ func (ts *clusterTxns) checkBulk(q *Request) error {
 	for _, table := range q.Locks {
 		for _, other := range ts.open {
 			if other != x && (slices.Contains(other.streams, table) || ts.endsIn(other, table)) {
-				return fault.New(fault.Exhausted, "partition %d: another transaction is changing the table; retry", ts.log.id).WithRetryAfter(5 * time.Millisecond)
+				return fault.New(fault.Exhausted, "partition %d: another transaction is changing the table; retry", ts.log.id).
+					WithReason(ReasonTableBusy).WithRetryAfter(5 * time.Millisecond)
 			}
 		}
 	}

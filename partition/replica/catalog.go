@@ -36,6 +36,7 @@ func (c *Catalog) Next(was, st *internalv1.ClusterState) *Catalog {
 		}
 	}
 	next.updateDefinitions(streams, catalog.Changes(was.Views, st.Views), st.Index)
+	next.setTableLocks(st.TableLocks)
 	return &next
 }
 
@@ -49,6 +50,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.updateDefinitions(catalog.Changes(nil, st.Streams), catalog.Changes(nil, st.Views), 0)
+	c.setTableLocks(st.TableLocks)
 	c.noteErasures(st)
 	c.originalWidth = uint32(catalog.OriginalPartitions(st))
 	return c
@@ -69,7 +71,8 @@ type Catalog struct {
 	insertOnly map[ids.StreamID]bool // see insertOnlyTables
 
 	definitions map[ids.StreamID]*definition
-	redefinedAt uint64 // the highest definition.since
+	tableLocks  []*internalv1.TableLock
+	redefinedAt uint64 // the highest definition.since or TableLock.Index
 
 	originalWidth uint32 // of a log without a Topic
 	widenedAt     uint64 // a Raft index that is not below that of any log's widening; 0: no log has been widened

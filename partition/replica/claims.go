@@ -133,6 +133,7 @@ func (ct *conflictTracker) unclaim(x *clusterTxn) {
 		}
 		if held.breaks && x.tick != 0 {
 			c.note(held.fact, x.tick)
+			c.shared = max(c.shared, x.tick)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -18,6 +19,7 @@ type conflictTracker struct {
 	txns *clusterTxns
 
 	changes map[ids.StreamID]*changes
+	began   ids.Tick // no earlier primary has appended after it; 0: not known yet
 
 	definedAt    uint64                    // the Raft index up to which definedTicks is complete
 	definedTicks map[ids.StreamID]ids.Tick // by table, a tick that has its current definition
@@ -26,6 +28,8 @@ type conflictTracker struct {
 // changes is the state of one log in a conflictTracker.
 type changes struct {
 	known      ids.Tick // any key may have changed through this tick
+	forgotten  ids.Tick // as known, but it ignores appends without keys, which never come from SQL
+	shared     ids.Tick // the newest commit of a transaction that has locked rows FOR SHARE
 	young, old map[uint64]ids.Tick
 	oldest     ids.Tick                // the highest in old
 	newest     ids.Tick                // the highest in young
@@ -47,10 +51,20 @@ func (c *changes) changedAfter(key uint64, t ids.Tick) bool {
 	return c.newest > t && c.young[key] > t || c.oldest > t && c.old[key] > t
 }
 
+// usedAfter is changedAfter, but also counts a lock FOR SHARE.
+func (c *changes) usedAfter(key uint64, t ids.Tick) bool {
+	return c.changedAfter(key, t) || c.shared > t && c.changedAfter(SharedFact(key), t)
+}
+
+// forgetThrough treats all keys as changed through a tick.
+func (c *changes) forgetThrough(t ids.Tick) {
+	c.known, c.forgotten = max(c.known, t), max(c.forgotten, t)
+}
+
 // note remembers a change.
 func (c *changes) note(key uint64, t ids.Tick) {
 	if len(c.young) >= MaxKeys {
-		c.known = max(c.known, c.oldest)
+		c.forgetThrough(c.oldest)
 		clear(c.old)
 		c.old, c.oldest, c.young, c.newest = c.young, c.newest, c.old, 0
 	}
@@ -69,13 +83,14 @@ func (ct *conflictTracker) changesOf(s ids.StreamID, st *streamLog) *changes {
 			if c.known = st.lastTick; st.next > st.committed {
 				c.known = ct.log.lastTick
 			}
+			c.forgotten = min(c.known, cmp.Or(ct.began, c.known)) // SQL has not written to the log since, or it would be tracked
 		}
 		if ct.changes == nil {
 			ct.changes = map[ids.StreamID]*changes{}
 		}
 		ct.changes[s] = c
 	}
-	c.known = max(c.known, ct.lastOldTick(s))
+	c.forgetThrough(ct.lastOldTick(s))
 	return c
 }
 
@@ -105,7 +120,7 @@ func (ct *conflictTracker) changed(q *Request) bool {
 		return true
 	}
 	for _, k := range q.Keys {
-		if by := c.locks[k]; by != 0 && by != q.Producer || q.UnchangedSince != 0 && c.changedAfter(k, q.UnchangedSince) || c.relied(k, q.Producer) {
+		if by := c.locks[k]; by != 0 && by != q.Producer || q.UnchangedSince != 0 && c.usedAfter(k, q.UnchangedSince) || c.relied(k, q.Producer) {
 			return true
 		}
 	}
@@ -164,7 +179,8 @@ func (ct *conflictTracker) unlock(x *clusterTxn) {
 		switch {
 		case c == nil:
 		case k.all:
-			c.all, c.known = 0, max(c.known, x.tick)
+			c.all = 0
+			c.forgetThrough(x.tick)
 		default:
 			delete(c.locks, k.key)
 			if x.tick != 0 {
@@ -175,7 +191,7 @@ func (ct *conflictTracker) unlock(x *clusterTxn) {
 	if x.inherited {
 		for _, s := range x.streams {
 			if c := ct.changes[s]; c != nil {
-				c.known = max(c.known, x.tick)
+				c.forgetThrough(x.tick)
 			}
 		}
 	}

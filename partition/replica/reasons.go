@@ -26,3 +26,9 @@ const ReasonInUse = "RECORDS_IN_USE"
 
 // ReasonDamaged means that stored records are damaged; see partition.ReasonDamaged.
 const ReasonDamaged = "RECORDS_DAMAGED"
+
+// ReasonContended rejects a batch because of its ReadTick. Sending it again cannot succeed.
+const ReasonContended = "SERIALIZATION_FAILURE"
+
+// ReasonTableBusy rejects a batch until another transaction has released its table.
+const ReasonTableBusy = "TABLE_BUSY"

@@ -110,5 +110,10 @@ func (ct *conflictTracker) noteRedefinedTick(t ids.Tick, index uint64) {
 			ct.definedTicks[log] = t
 		}
 	}
+	for _, l := range ct.log.cat.tableLocks {
+		if ct.definedAt < l.Index && l.Index <= index {
+			ct.definedTicks[ids.StreamID(l.Table)] = t
+		}
+	}
 	ct.definedAt = index
 }

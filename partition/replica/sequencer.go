@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -54,7 +55,7 @@ func (sq *Sequencer) Tick(now time.Duration, t ids.Tick, index uint64) {
 	if sq.member.role != RolePrimary || index < sq.member.cfg.EpochIndex || t <= sq.ticks.newest || t <= sq.log.lastTick && sq.ticks.open == 0 {
 		return
 	}
-	sq.ticks.newest = t
+	sq.ticks.newest, sq.conflicts.began = t, cmp.Or(sq.conflicts.began, max(t, sq.log.lastTick))
 	sq.widths.noteWidenedTick(t, index)
 	sq.conflicts.noteRedefinedTick(t, index)
 	sq.advanceTicks(now)

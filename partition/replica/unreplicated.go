@@ -18,7 +18,7 @@ func (sq *Sequencer) UnreplicatedTick() ids.Tick {
 
 // CheckTogether reports whether AppendTogether would accept a batch now. If the obstacle is a write conflict, it also returns that error.
 func (sq *Sequencer) CheckTogether(q *Request) (ok bool, conflict error) {
-	if sq.mustWait(q) || !sq.openFor(q) || !sq.hasRoomFor(q) {
+	if sq.mustWait(q) || !sq.openFor(q) || !sq.hasRoomFor(q) || sq.log.cat.isLocked(q.Stream) {
 		return false, nil
 	}
 	if sq.conflicts.changed(q) {

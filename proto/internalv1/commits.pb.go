@@ -293,8 +293,9 @@ type CommitBatch struct {
 	Keys           []uint64               `protobuf:"fixed64,5,rep,packed,name=keys,proto3" json:"keys,omitempty"`
 	Prepares       bool                   `protobuf:"varint,6,opt,name=prepares,proto3" json:"prepares,omitempty"`
 	Claims         *CommitClaims          `protobuf:"bytes,7,opt,name=claims,proto3" json:"claims,omitempty"`
-	Ends           []uint64               `protobuf:"varint,8,rep,packed,name=ends,proto3" json:"ends,omitempty"` // logs in which a Kafka producer's transaction ends with this one
-	Kafka          bool                   `protobuf:"varint,9,opt,name=kafka,proto3" json:"kafka,omitempty"`      // see partition.AppendRequest
+	Ends           []uint64               `protobuf:"varint,8,rep,packed,name=ends,proto3" json:"ends,omitempty"`                   // logs in which a Kafka producer's transaction ends with this one
+	Kafka          bool                   `protobuf:"varint,9,opt,name=kafka,proto3" json:"kafka,omitempty"`                        // see partition.AppendRequest
+	ReadTick       uint64                 `protobuf:"varint,10,opt,name=read_tick,json=readTick,proto3" json:"read_tick,omitempty"` // see partition.AppendRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -390,6 +391,13 @@ func (x *CommitBatch) GetKafka() bool {
 		return x.Kafka
 	}
 	return false
+}
+
+func (x *CommitBatch) GetReadTick() uint64 {
+	if x != nil {
+		return x.ReadTick
+	}
+	return 0
 }
 
 // CommitClaims are replica.Claims.
@@ -872,7 +880,7 @@ const file_millrace_internal_v1_commits_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\v2'.millrace.internal.v1.CommitEndResponseR\x03end\"s\n" +
 	"\x12CommitWriteRequest\x12 \n" +
 	"\vtransaction\x18\x01 \x01(\x04R\vtransaction\x12;\n" +
-	"\abatches\x18\x02 \x03(\v2!.millrace.internal.v1.CommitBatchR\abatches\"\xa6\x02\n" +
+	"\abatches\x18\x02 \x03(\v2!.millrace.internal.v1.CommitBatchR\abatches\"\xc3\x02\n" +
 	"\vCommitBatch\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03log\x18\x02 \x01(\x04R\x03log\x12(\n" +
@@ -882,7 +890,9 @@ const file_millrace_internal_v1_commits_proto_rawDesc = "" +
 	"\bprepares\x18\x06 \x01(\bR\bprepares\x12:\n" +
 	"\x06claims\x18\a \x01(\v2\".millrace.internal.v1.CommitClaimsR\x06claims\x12\x12\n" +
 	"\x04ends\x18\b \x03(\x04R\x04ends\x12\x14\n" +
-	"\x05kafka\x18\t \x01(\bR\x05kafka\"T\n" +
+	"\x05kafka\x18\t \x01(\bR\x05kafka\x12\x1b\n" +
+	"\tread_tick\x18\n" +
+	" \x01(\x04R\breadTick\"T\n" +
 	"\fCommitClaims\x12\x14\n" +
 	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x16\n" +
 	"\x06relies\x18\x02 \x03(\x06R\x06relies\x12\x16\n" +

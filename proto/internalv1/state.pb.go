@@ -411,6 +411,7 @@ type ClusterState struct {
 	ForcedTicks        []uint64            `protobuf:"varint,360,rep,packed,name=forced_ticks,json=forcedTicks,proto3" json:"forced_ticks,omitempty"`                                                                              // of the most recent forced recoveries, ascending
 	ProjectObjects     map[string]uint64   `protobuf:"bytes,361,rep,name=project_objects,json=projectObjects,proto3" json:"project_objects,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // the objects that projects have defined, each with a digest of its project and one of its initial rows
 	AddsPartitions     bool                `protobuf:"varint,400,opt,name=adds_partitions,json=addsPartitions,proto3" json:"adds_partitions,omitempty"`                                                                            // the leader adds partitions as nodes join
+	TableLocks         []*TableLock        `protobuf:"bytes,401,rep,name=table_locks,json=tableLocks,proto3" json:"table_locks,omitempty"`                                                                                         // of the tables that have ever been locked, by table
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -800,6 +801,13 @@ func (x *ClusterState) GetAddsPartitions() bool {
 		return x.AddsPartitions
 	}
 	return false
+}
+
+func (x *ClusterState) GetTableLocks() []*TableLock {
+	if x != nil {
+		return x.TableLocks
+	}
+	return nil
 }
 
 // RaftHistory describes the commands that a node has applied; see package coordinator/history.
@@ -3454,6 +3462,9 @@ type AdvisoryLock struct {
 	Pair          bool                   `protobuf:"varint,2,opt,name=pair,proto3" json:"pair,omitempty"`     // key is two numbers of 32 bits, which have locks of their own
 	Shared        bool                   `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"` // with others that are, too
 	Session       *Session               `protobuf:"bytes,4,opt,name=session,proto3" json:"session,omitempty"`
+	Table         uint64                 `protobuf:"varint,5,opt,name=table,proto3" json:"table,omitempty"`     // of LOCK TABLE: the log whose other writers must wait; 0: none
+	Waiting       bool                   `protobuf:"varint,6,opt,name=waiting,proto3" json:"waiting,omitempty"` // the session waits for the lock, and does not hold it
+	Writer        bool                   `protobuf:"varint,7,opt,name=writer,proto3" json:"writer,omitempty"`   // with waiting: the session only wants to write to the table
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3516,6 +3527,88 @@ func (x *AdvisoryLock) GetSession() *Session {
 	return nil
 }
 
+func (x *AdvisoryLock) GetTable() uint64 {
+	if x != nil {
+		return x.Table
+	}
+	return 0
+}
+
+func (x *AdvisoryLock) GetWaiting() bool {
+	if x != nil {
+		return x.Waiting
+	}
+	return false
+}
+
+func (x *AdvisoryLock) GetWriter() bool {
+	if x != nil {
+		return x.Writer
+	}
+	return false
+}
+
+// TableLock summarizes the locks that exclude the writers of a table.
+type TableLock struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Table         uint64                 `protobuf:"varint,1,opt,name=table,proto3" json:"table,omitempty"` // its log
+	Held          bool                   `protobuf:"varint,2,opt,name=held,proto3" json:"held,omitempty"`
+	Index         uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"` // the Raft index at which such a lock was last acquired or released
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TableLock) Reset() {
+	*x = TableLock{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TableLock) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TableLock) ProtoMessage() {}
+
+func (x *TableLock) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TableLock.ProtoReflect.Descriptor instead.
+func (*TableLock) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *TableLock) GetTable() uint64 {
+	if x != nil {
+		return x.Table
+	}
+	return 0
+}
+
+func (x *TableLock) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
+func (x *TableLock) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
 // UniqueDef says that no two rows of a table have the same values in some columns.
 type UniqueDef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3534,7 +3627,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3546,7 +3639,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3559,7 +3652,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -3644,7 +3737,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3749,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3762,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -3803,7 +3896,7 @@ type ViewDef struct {
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3815,7 +3908,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3828,7 +3921,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -4163,7 +4256,7 @@ type RenamedColumn struct {
 
 func (x *RenamedColumn) Reset() {
 	*x = RenamedColumn{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4268,7 @@ func (x *RenamedColumn) String() string {
 func (*RenamedColumn) ProtoMessage() {}
 
 func (x *RenamedColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4281,7 @@ func (x *RenamedColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenamedColumn.ProtoReflect.Descriptor instead.
 func (*RenamedColumn) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RenamedColumn) GetFrom() string {
@@ -4230,7 +4323,7 @@ type ViewInheritance struct {
 
 func (x *ViewInheritance) Reset() {
 	*x = ViewInheritance{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4242,7 +4335,7 @@ func (x *ViewInheritance) String() string {
 func (*ViewInheritance) ProtoMessage() {}
 
 func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4255,7 +4348,7 @@ func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInheritance.ProtoReflect.Descriptor instead.
 func (*ViewInheritance) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ViewInheritance) GetSteps() []byte {
@@ -4375,7 +4468,7 @@ type EarlierDefinition struct {
 
 func (x *EarlierDefinition) Reset() {
 	*x = EarlierDefinition{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4387,7 +4480,7 @@ func (x *EarlierDefinition) String() string {
 func (*EarlierDefinition) ProtoMessage() {}
 
 func (x *EarlierDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4400,7 +4493,7 @@ func (x *EarlierDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierDefinition.ProtoReflect.Descriptor instead.
 func (*EarlierDefinition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *EarlierDefinition) GetDef() *ViewDef {
@@ -4435,7 +4528,7 @@ type ColumnValidity struct {
 
 func (x *ColumnValidity) Reset() {
 	*x = ColumnValidity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4447,7 +4540,7 @@ func (x *ColumnValidity) String() string {
 func (*ColumnValidity) ProtoMessage() {}
 
 func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4460,7 +4553,7 @@ func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnValidity.ProtoReflect.Descriptor instead.
 func (*ColumnValidity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ColumnValidity) GetTick() uint64 {
@@ -4493,7 +4586,7 @@ type AsideKey struct {
 
 func (x *AsideKey) Reset() {
 	*x = AsideKey{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4505,7 +4598,7 @@ func (x *AsideKey) String() string {
 func (*AsideKey) ProtoMessage() {}
 
 func (x *AsideKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4518,7 +4611,7 @@ func (x *AsideKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
 func (*AsideKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AsideKey) GetStage() uint32 {
@@ -4582,7 +4675,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4687,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4700,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -4643,7 +4736,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4748,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4761,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -4705,7 +4798,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4810,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4823,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -4773,7 +4866,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4785,7 +4878,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4798,7 +4891,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -4841,7 +4934,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4853,7 +4946,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4866,7 +4959,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -4953,7 +5046,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4965,7 +5058,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4978,7 +5071,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -5031,7 +5124,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5043,7 +5136,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5056,7 +5149,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -5121,7 +5214,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5133,7 +5226,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5146,7 +5239,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -5238,7 +5331,7 @@ type UsedName struct {
 
 func (x *UsedName) Reset() {
 	*x = UsedName{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5343,7 @@ func (x *UsedName) String() string {
 func (*UsedName) ProtoMessage() {}
 
 func (x *UsedName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5356,7 @@ func (x *UsedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsedName.ProtoReflect.Descriptor instead.
 func (*UsedName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UsedName) GetName() string {
@@ -5299,7 +5392,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5311,7 +5404,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5324,7 +5417,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -5361,7 +5454,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5373,7 +5466,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5386,7 +5479,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -5430,7 +5523,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5442,7 +5535,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5455,7 +5548,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -5490,7 +5583,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a!millrace/internal/v1/stream.proto\x1a\x18millrace/v1/ingest.proto\"\xa7\x15\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a!millrace/internal/v1/stream.proto\x1a\x18millrace/v1/ingest.proto\"\xea\x15\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -5556,7 +5649,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\ahistory\x18\xfa\x01 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\x12\"\n" +
 	"\fforced_ticks\x18\xe8\x02 \x03(\x04R\vforcedTicks\x12`\n" +
 	"\x0fproject_objects\x18\xe9\x02 \x03(\v26.millrace.internal.v1.ClusterState.ProjectObjectsEntryR\x0eprojectObjects\x12(\n" +
-	"\x0fadds_partitions\x18\x90\x03 \x01(\bR\x0eaddsPartitions\x1aA\n" +
+	"\x0fadds_partitions\x18\x90\x03 \x01(\bR\x0eaddsPartitions\x12A\n" +
+	"\vtable_locks\x18\x91\x03 \x03(\v2\x1f.millrace.internal.v1.TableLockR\n" +
+	"tableLocks\x1aA\n" +
 	"\x13ProjectObjectsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xa2\x01\n" +
@@ -5892,12 +5987,19 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\aSession\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\x85\x01\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\"\xcd\x01\n" +
 	"\fAdvisoryLock\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x03R\x03key\x12\x12\n" +
 	"\x04pair\x18\x02 \x01(\bR\x04pair\x12\x16\n" +
 	"\x06shared\x18\x03 \x01(\bR\x06shared\x127\n" +
-	"\asession\x18\x04 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\"\xee\x01\n" +
+	"\asession\x18\x04 \x01(\v2\x1d.millrace.internal.v1.SessionR\asession\x12\x14\n" +
+	"\x05table\x18\x05 \x01(\x04R\x05table\x12\x18\n" +
+	"\awaiting\x18\x06 \x01(\bR\awaiting\x12\x16\n" +
+	"\x06writer\x18\a \x01(\bR\x06writer\"K\n" +
+	"\tTableLock\x12\x14\n" +
+	"\x05table\x18\x01 \x01(\x04R\x05table\x12\x12\n" +
+	"\x04held\x18\x02 \x01(\bR\x04held\x12\x14\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xee\x01\n" +
 	"\tUniqueDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -6144,7 +6246,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),          // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),      // 1: millrace.internal.v1.ViewPause.Cause
@@ -6180,150 +6282,152 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*TableWidening)(nil),     // 31: millrace.internal.v1.TableWidening
 	(*Session)(nil),           // 32: millrace.internal.v1.Session
 	(*AdvisoryLock)(nil),      // 33: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),         // 34: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),     // 35: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),           // 36: millrace.internal.v1.ViewDef
-	(*RenamedColumn)(nil),     // 37: millrace.internal.v1.RenamedColumn
-	(*ViewInheritance)(nil),   // 38: millrace.internal.v1.ViewInheritance
-	(*EarlierDefinition)(nil), // 39: millrace.internal.v1.EarlierDefinition
-	(*ColumnValidity)(nil),    // 40: millrace.internal.v1.ColumnValidity
-	(*AsideKey)(nil),          // 41: millrace.internal.v1.AsideKey
-	(*ExpiredRows)(nil),       // 42: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),       // 43: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),         // 44: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),      // 45: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),          // 46: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),       // 47: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),        // 48: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),      // 49: millrace.internal.v1.PlainViewDef
-	(*UsedName)(nil),          // 50: millrace.internal.v1.UsedName
-	(*Former)(nil),            // 51: millrace.internal.v1.Former
-	(*IndexDef)(nil),          // 52: millrace.internal.v1.IndexDef
-	(*ViewText)(nil),          // 53: millrace.internal.v1.ViewText
-	nil,                       // 54: millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	nil,                       // 55: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                       // 56: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                       // 57: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                       // 58: millrace.internal.v1.Connector.OptionsEntry
-	nil,                       // 59: millrace.internal.v1.Connector.SecretsEntry
-	nil,                       // 60: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                       // 61: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                       // 62: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                       // 63: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                       // 64: millrace.internal.v1.ViewInheritance.ValidityEntry
-	nil,                       // 65: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                       // 66: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                       // 67: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),            // 68: millrace.internal.v1.Access
-	(*Change)(nil),            // 69: millrace.internal.v1.Change
-	(*DashboardDef)(nil),      // 70: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),          // 71: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),       // 72: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),     // 73: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),      // 74: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),          // 75: millrace.v1.Check
-	(*streamv1.Stream)(nil),   // 76: millrace.internal.v1.Stream
-	(*v1.Column)(nil),         // 77: millrace.v1.Column
-	(*RowPolicy)(nil),         // 78: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),      // 79: millrace.internal.v1.ChangePolicy
+	(*TableLock)(nil),         // 34: millrace.internal.v1.TableLock
+	(*UniqueDef)(nil),         // 35: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),     // 36: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),           // 37: millrace.internal.v1.ViewDef
+	(*RenamedColumn)(nil),     // 38: millrace.internal.v1.RenamedColumn
+	(*ViewInheritance)(nil),   // 39: millrace.internal.v1.ViewInheritance
+	(*EarlierDefinition)(nil), // 40: millrace.internal.v1.EarlierDefinition
+	(*ColumnValidity)(nil),    // 41: millrace.internal.v1.ColumnValidity
+	(*AsideKey)(nil),          // 42: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),       // 43: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),       // 44: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),         // 45: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),      // 46: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),          // 47: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),       // 48: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),        // 49: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),      // 50: millrace.internal.v1.PlainViewDef
+	(*UsedName)(nil),          // 51: millrace.internal.v1.UsedName
+	(*Former)(nil),            // 52: millrace.internal.v1.Former
+	(*IndexDef)(nil),          // 53: millrace.internal.v1.IndexDef
+	(*ViewText)(nil),          // 54: millrace.internal.v1.ViewText
+	nil,                       // 55: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                       // 56: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                       // 57: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                       // 58: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                       // 59: millrace.internal.v1.Connector.OptionsEntry
+	nil,                       // 60: millrace.internal.v1.Connector.SecretsEntry
+	nil,                       // 61: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                       // 62: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                       // 63: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                       // 64: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                       // 65: millrace.internal.v1.ViewInheritance.ValidityEntry
+	nil,                       // 66: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                       // 67: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                       // 68: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),            // 69: millrace.internal.v1.Access
+	(*Change)(nil),            // 70: millrace.internal.v1.Change
+	(*DashboardDef)(nil),      // 71: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),          // 72: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),       // 73: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),     // 74: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),      // 75: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),          // 76: millrace.v1.Check
+	(*streamv1.Stream)(nil),   // 77: millrace.internal.v1.Stream
+	(*v1.Column)(nil),         // 78: millrace.v1.Column
+	(*RowPolicy)(nil),         // 79: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),      // 80: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	26, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	27, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	28, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	36, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	49, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	47, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	48, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	37, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	50, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	48, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	49, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	25, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	21, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	22, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	24, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	68, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	69, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	69, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	70, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	18, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	19, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	20, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	33, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	17, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	16, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	70, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	71, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	71, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	72, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	50, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
+	72, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	73, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	51, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
 	8,  // 27: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
 	6,  // 28: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	54, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	7,  // 30: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	73, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
-	11, // 32: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	74, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	55, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 35: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 36: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 37: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	15, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	32, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	13, // 40: millrace.internal.v1.Job.upgrade:type_name -> millrace.internal.v1.Upgrade
-	14, // 41: millrace.internal.v1.Upgrade.findings:type_name -> millrace.internal.v1.UpgradeFinding
-	51, // 42: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	75, // 43: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	56, // 44: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	57, // 45: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	58, // 46: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	59, // 47: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	23, // 48: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 49: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	76, // 50: millrace.internal.v1.StreamDef.stream:type_name -> millrace.internal.v1.Stream
-	60, // 51: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	23, // 52: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	61, // 53: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	34, // 54: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	35, // 55: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	32, // 56: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	62, // 57: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	31, // 58: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	30, // 59: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	29, // 60: millrace.internal.v1.StreamDef.truncated:type_name -> millrace.internal.v1.TruncatedRecords
-	4,  // 61: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	32, // 62: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	75, // 63: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	77, // 64: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	52, // 65: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	51, // 66: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	46, // 67: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	63, // 68: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	17, // 69: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	44, // 70: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	45, // 71: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	43, // 72: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	42, // 73: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	10, // 74: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	41, // 75: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	53, // 76: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
-	38, // 77: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	37, // 78: millrace.internal.v1.ViewDef.renamed_column:type_name -> millrace.internal.v1.RenamedColumn
-	64, // 79: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
-	39, // 80: millrace.internal.v1.ViewInheritance.earlier:type_name -> millrace.internal.v1.EarlierDefinition
-	36, // 81: millrace.internal.v1.EarlierDefinition.def:type_name -> millrace.internal.v1.ViewDef
-	65, // 82: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	66, // 83: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	77, // 84: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	51, // 85: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	67, // 86: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	32, // 87: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	78, // 88: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	79, // 89: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
-	40, // 90: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
-	91, // [91:91] is the sub-list for method output_type
-	91, // [91:91] is the sub-list for method input_type
-	91, // [91:91] is the sub-list for extension type_name
-	91, // [91:91] is the sub-list for extension extendee
-	0,  // [0:91] is the sub-list for field type_name
+	55, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	34, // 30: millrace.internal.v1.ClusterState.table_locks:type_name -> millrace.internal.v1.TableLock
+	7,  // 31: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
+	74, // 32: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	11, // 33: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	75, // 34: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	56, // 35: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 36: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 37: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 38: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	15, // 39: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	32, // 40: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	13, // 41: millrace.internal.v1.Job.upgrade:type_name -> millrace.internal.v1.Upgrade
+	14, // 42: millrace.internal.v1.Upgrade.findings:type_name -> millrace.internal.v1.UpgradeFinding
+	52, // 43: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	76, // 44: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	57, // 45: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	58, // 46: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	59, // 47: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	60, // 48: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	23, // 49: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 50: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	77, // 51: millrace.internal.v1.StreamDef.stream:type_name -> millrace.internal.v1.Stream
+	61, // 52: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	23, // 53: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	62, // 54: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	35, // 55: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	36, // 56: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	32, // 57: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	63, // 58: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	31, // 59: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	30, // 60: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	29, // 61: millrace.internal.v1.StreamDef.truncated:type_name -> millrace.internal.v1.TruncatedRecords
+	4,  // 62: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	32, // 63: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	76, // 64: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	78, // 65: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	53, // 66: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	52, // 67: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	47, // 68: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	64, // 69: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	17, // 70: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	45, // 71: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	46, // 72: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	44, // 73: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	43, // 74: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	10, // 75: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	42, // 76: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	54, // 77: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	39, // 78: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	38, // 79: millrace.internal.v1.ViewDef.renamed_column:type_name -> millrace.internal.v1.RenamedColumn
+	65, // 80: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
+	40, // 81: millrace.internal.v1.ViewInheritance.earlier:type_name -> millrace.internal.v1.EarlierDefinition
+	37, // 82: millrace.internal.v1.EarlierDefinition.def:type_name -> millrace.internal.v1.ViewDef
+	66, // 83: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	67, // 84: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	78, // 85: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	52, // 86: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	68, // 87: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	32, // 88: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	79, // 89: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	80, // 90: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	41, // 91: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
+	92, // [92:92] is the sub-list for method output_type
+	92, // [92:92] is the sub-list for method input_type
+	92, // [92:92] is the sub-list for extension type_name
+	92, // [92:92] is the sub-list for extension extendee
+	0,  // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -6336,14 +6440,14 @@ func file_millrace_internal_v1_state_proto_init() {
 	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
-	file_millrace_internal_v1_state_proto_msgTypes[33].OneofWrappers = []any{}
+	file_millrace_internal_v1_state_proto_msgTypes[34].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

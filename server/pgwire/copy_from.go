@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,13 +26,14 @@ const (
 	copyBytes = 1 << 20
 )
 
-// copyFrom runs COPY FROM STDIN. Rows are appended as they come: those before a bad one stay.
-func (c *conn) copyFrom(ctx context.Context, st *syntax.Copy) (string, error) {
+// copyFrom runs COPY FROM STDIN.
+func (c *conn) copyFrom(ctx context.Context, st *syntax.Copy) (_ string, err error) {
 	c.changes++
 	target, err := c.sess.Into(ctx, st.Relation, st.Columns)
 	if err != nil {
 		return "", cause(ctx, err)
 	}
+	defer func() { err = cmp.Or(err, target.Close()) }()
 	cols := target.Columns()
 	in := &copyInput{st: st, cols: cols, locale: c.sess.Locale(), rows: record.NewDelta(cols, copyRows), max: c.srv.cfg.MaxMessageBytes}
 	if err := in.begin(); err != nil {
@@ -51,6 +53,9 @@ func (c *conn) copyFrom(ctx context.Context, st *syntax.Copy) (string, error) {
 	}
 	in.append = func() error { return target.Append(ctx, in.rows) }
 	if err := c.copyData(ctx, in); err != nil {
+		return "", cause(ctx, err)
+	}
+	if err := target.Commit(ctx); err != nil {
 		return "", cause(ctx, err)
 	}
 	return fmt.Sprintf("COPY %d", in.total), nil

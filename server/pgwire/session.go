@@ -127,4 +127,8 @@ type Target interface {
 	Columns() record.Schema
 	// Append adds rows, which it doesn't keep.
 	Append(ctx context.Context, rows *record.Delta) error
+	// Commit ends the statement. Outside a transaction, no row takes effect before it.
+	Commit(context.Context) error
+	// Close must be called last.
+	Close() error
 }

@@ -161,7 +161,9 @@ func (s *memorySession) Open(_ context.Context, st syntax.Statement) (Run, error
 // memoryTarget counts rows.
 type memoryTarget struct{ s *memorySession }
 
-func (t memoryTarget) Columns() record.Schema { return clicks.Columns }
+func (t memoryTarget) Columns() record.Schema       { return clicks.Columns }
+func (t memoryTarget) Commit(context.Context) error { return nil }
+func (t memoryTarget) Close() error                 { return nil }
 func (t memoryTarget) Append(_ context.Context, rows *record.Delta) error {
 	t.s.b.appends.Add(int64(rows.N))
 	return nil

@@ -4,83 +4,87 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
-	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
+// lock identifies one of the session's locks.
+type lock struct {
+	pgcatalog.Lock
+	table uint64 // see internalv1.AdvisoryLock
+}
+
 type heldLock struct{ session, transaction int }
 
 // Lock acquires a lock, or increments its count if the session holds it. With transaction, the lock ends with the transaction.
 func (ls *Set) Lock(ctx context.Context, l pgcatalog.Lock, transaction, wait bool) (bool, error) {
+	return ls.acquire(ctx, lock{Lock: l}, transaction, wait)
+}
+
+func (ls *Set) acquire(ctx context.Context, l lock, transaction, wait bool) (bool, error) {
 	held, again := ls.of[l]
 	if !again {
 		if got, err := ls.takeLock(ctx, l, wait); !got || err != nil {
 			return false, err
 		}
+		ls.reader.SeeEarlierHolders()
 	}
 	if transaction {
 		held.transaction++
+		ls.tx.OnRollbackTo(func() {
+			ls.of[l] = heldLock{ls.of[l].session, ls.of[l].transaction - 1}
+			ls.rolledBack = true
+		})
 	} else {
 		held.session++
 	}
 	if ls.of == nil {
-		ls.of = map[pgcatalog.Lock]heldLock{}
+		ls.of = map[lock]heldLock{}
 	}
 	ls.of[l] = held
 	return true, nil
 }
 
 // takeLock requests a lock from the leader. With wait, it retries until no other session holds a conflicting lock.
-func (ls *Set) takeLock(ctx context.Context, l pgcatalog.Lock, wait bool) (bool, error) {
+func (ls *Set) takeLock(ctx context.Context, l lock, wait bool) (got bool, err error) {
 	if ls.Owner == nil {
 		return false, fault.SQL(fault.Unsupported, "0A000", "advisory locks require a PostgreSQL connection, because they end with it")
 	}
-	ctx, cancel := ls.lifetime.WhileServing(ctx)
-	defer cancel()
-	// The timeout must not interrupt a proposal, which could then acquire the lock unnoticed.
-	waiting := ctx
-	if ls.Timeout > 0 {
-		waiting, cancel = context.WithTimeout(ctx, ls.Timeout)
-		defer cancel()
-	}
-	take := ls.lockDef(l)
 	ls.asked = true
-	for {
-		err := ls.changeLocks(ctx, &internalv1.ChangeLocks{Take: take})
-		switch {
-		case err == nil:
-			return true, nil
-		case !fault.HasReason(err, catalog.ReasonLocked):
-			return false, err
-		case !wait:
-			return false, nil
+	err = ls.await(ctx, ls.lockDef(l), func(ctx context.Context) (bool, error) {
+		err := ls.changeLocks(ctx, &internalv1.ChangeLocks{Take: ls.lockDef(l)})
+		if fault.HasReason(err, catalog.ReasonLocked) {
+			return !wait, nil
 		}
-		if retry.Pause(waiting, retry.Soon) == nil { // this node may not know of the holder yet
-			_ = ls.catalog.Await(waiting, func(c *catalogcache.Snapshot) (bool, error) { return !catalog.LockConflicts(c.State, take), nil }) // ctx is checked below
-		}
-		switch {
-		case ls.lifetime.Serving().Err() != nil:
-			return false, reading.Stopping()
-		case ctx.Err() != nil:
-			return false, fault.SQL(fault.Deadline, "57014", "canceling statement while waiting for an advisory lock")
-		case waiting.Err() != nil:
-			return false, fault.SQL(fault.Conflict, "55P03", "canceling statement due to lock timeout")
-		}
-	}
+		got = err == nil
+		return true, err
+	})
+	return got, err
 }
 
-func (ls *Set) lockDef(l pgcatalog.Lock) *internalv1.AdvisoryLock {
-	return &internalv1.AdvisoryLock{Key: l.Key, Pair: l.Pair, Shared: l.Shared, Session: ls.Owner}
+func (ls *Set) lockDef(l lock) *internalv1.AdvisoryLock {
+	return &internalv1.AdvisoryLock{Key: l.Key, Pair: l.Pair, Shared: l.Shared, Table: l.table, Session: ls.Owner}
 }
 
-// changeLocks proposes a change of locks, which is not audited.
+// changeLocks proposes a change of locks, which is not audited. It also frees the leftovers of earlier changes.
 func (ls *Set) changeLocks(ctx context.Context, c *internalv1.ChangeLocks) error {
 	ctx, cancel := retry.WithinDeadline(ctx, ls.tx.Timeout())
 	defer cancel()
+	c.Free = append(c.Free, ls.leftovers...)
+	err := ls.propose(ctx, c)
+	if err == nil {
+		ls.leftovers = nil
+	}
+	if err == nil && c.Take.GetWaiting() || err != nil && c.Take != nil && !fault.HasReason(err, catalog.ReasonLocked) {
+		ls.leftovers = append(ls.leftovers, c.Take)
+	}
+	return err
+}
+
+// propose waits for a tick that includes the change.
+func (ls *Set) propose(ctx context.Context, c *internalv1.ChangeLocks) error {
 	res, err := ls.leader.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_ChangeLocks{ChangeLocks: c}})
 	if err != nil {
 		return err
@@ -95,11 +99,11 @@ func (ls *Set) changeLocks(ctx context.Context, c *internalv1.ChangeLocks) error
 
 // Unlock implements pgcatalog.Locks.
 func (ls *Set) Unlock(l pgcatalog.Lock) (bool, error) {
-	if ls.of[l].session == 0 {
+	if ls.of[lock{Lock: l}].session == 0 {
 		return false, nil
 	}
-	return true, ls.unlock(func(other pgcatalog.Lock, held heldLock) heldLock {
-		if other == l {
+	return true, ls.unlock(func(other lock, held heldLock) heldLock {
+		if other == (lock{Lock: l}) {
 			held.session--
 		}
 		return held
@@ -108,27 +112,32 @@ func (ls *Set) Unlock(l pgcatalog.Lock) (bool, error) {
 
 // UnlockAll implements pgcatalog.Locks.
 func (ls *Set) UnlockAll() error {
-	return ls.unlock(func(_ pgcatalog.Lock, held heldLock) heldLock { return heldLock{transaction: held.transaction} })
+	return ls.unlock(func(_ lock, held heldLock) heldLock { return heldLock{transaction: held.transaction} })
 }
 
-// ReleaseTransaction releases the locks of a transaction that has ended. A failure must not fail the COMMIT, so the next statement or the end of
-// the session retries.
+// ReleaseTransaction releases the locks of a transaction that has ended, or of the part that was rolled back. A failure must not fail the COMMIT, so
+// the next statement or the end of the session retries.
 func (ls *Set) ReleaseTransaction() {
-	if ls.tx.ReleaseRows(); len(ls.of) == 0 || ls.tx.CanContinue() {
+	ls.tx.ReleaseRows()
+	switch {
+	case len(ls.of) == 0 && len(ls.leftovers) == 0:
+		return
+	case !ls.tx.CanContinue():
+		for l, held := range ls.of {
+			ls.of[l] = heldLock{session: held.session}
+		}
+	case !ls.rolledBack && len(ls.leftovers) == 0:
 		return
 	}
-	for l, held := range ls.of {
-		ls.of[l] = heldLock{session: held.session}
-	}
-	if err := ls.unlock(func(_ pgcatalog.Lock, held heldLock) heldLock { return held }); err != nil {
+	if err := ls.unlock(func(_ lock, held heldLock) heldLock { return held }); err != nil {
 		ls.log.Info("could not release the advisory locks of a transaction; retrying with the next statement", "error", err)
 	}
 }
 
 // unlock updates the count of each lock with left, and releases those that reach zero. After an error the counts are unchanged.
-func (ls *Set) unlock(left func(pgcatalog.Lock, heldLock) heldLock) error {
+func (ls *Set) unlock(left func(lock, heldLock) heldLock) error {
 	var free []*internalv1.AdvisoryLock
-	rest := make(map[pgcatalog.Lock]heldLock, len(ls.of))
+	rest := make(map[lock]heldLock, len(ls.of))
 	for l, held := range ls.of {
 		if held = left(l, held); held == (heldLock{}) {
 			free = append(free, ls.lockDef(l))
@@ -136,11 +145,11 @@ func (ls *Set) unlock(left func(pgcatalog.Lock, heldLock) heldLock) error {
 			rest[l] = held
 		}
 	}
-	if len(free) > 0 {
+	if len(free)+len(ls.leftovers) > 0 {
 		if err := ls.changeLocks(context.Background(), &internalv1.ChangeLocks{Free: free}); err != nil {
 			return err
 		}
 	}
-	ls.of = rest
+	ls.of, ls.rolledBack = rest, false
 	return nil
 }

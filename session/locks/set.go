@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/txn"
@@ -38,8 +37,11 @@ type Set struct {
 	log      *slog.Logger
 	tx       *txn.Controller
 	reader   *txn.Reader
-	of       map[pgcatalog.Lock]heldLock // a lock whose counts are zero still has to be released
-	asked    bool                        // the cluster may hold a lock for the session, even if the statement failed
+	of       map[lock]heldLock // a lock whose counts are zero still has to be released
+	asked    bool              // the cluster may hold a lock for the session, even if the statement failed
+
+	leftovers  []*internalv1.AdvisoryLock // a recorded wait, and locks whose request has failed but may have taken effect
+	rolledBack bool                       // ROLLBACK TO has lowered some counts
 }
 
 // New returns an empty set.

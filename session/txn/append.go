@@ -7,15 +7,22 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/sample"
 )
 
-// write appends records to a stream, at COMMIT when a transaction is open.
+// write appends records to a stream at one tick, which is that of COMMIT when a transaction is open.
 func (wr *Writer) write(ctx context.Context, stream *streamv1.Stream, records []*millracev1.Record) error {
-	if wr.tc.tx.status == txIdle {
+	if wr.tc.tx.status == txIdle && len(records) < 2 { // it can share a batch with the records of other clients
 		return wr.AppendRecords(ctx, stream.Name, records)
+	}
+	if err := wr.engine.appender.CheckRecords(ctx, stream, records); err != nil {
+		return err
+	}
+	if wr.tc.tx.status == txIdle {
+		return wr.commitRecords(ctx, func(set *commitSet) error { return set.addSpread(stream, records) })
 	}
 	size := 0
 	for _, r := range records {
@@ -25,6 +32,25 @@ func (wr *Writer) write(ctx context.Context, stream *streamv1.Stream, records []
 		return err
 	}
 	wr.tc.tx.changes.append(stream, records)
+	return nil
+}
+
+// commitRecords commits the records that fill adds to a set.
+func (wr *Writer) commitRecords(ctx context.Context, fill func(*commitSet) error) error {
+	ctx, cancel := retry.WithinDeadline(ctx, wr.tc.Timeout())
+	defer cancel()
+	tick, err := wr.applyPlaced(ctx, fill)
+	wr.reader.Acknowledge(tick)
+	return err
+}
+
+// addSpread is AddRecords, but places many records without keys in several partitions.
+func (c *commitSet) addSpread(stream *streamv1.Stream, records []*millracev1.Record) error {
+	for chunk := range commits.Chunks(records) {
+		if err := c.AddRecords(stream, chunk); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/proto/streamv1"
@@ -31,6 +32,7 @@ type tableChanges struct {
 	table *sql.Object   // at the first change; ALTER creates another object
 	rows  []*changedRow // in the order of their first change
 	at    map[string]int
+	tick  ids.Tick // that of the transaction at the first change
 
 	rules  *keyRules        // the table's constraints at the first change; nil if it has none
 	byFact map[factOf][]int // the positions of rows that have had each fact; entries may be stale

@@ -44,7 +44,10 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 			return err
 		}
 		if changes.advanced != nil {
-			c.firstRead = changes.advanced.firstReadOf(now, t.table.Stream.Id)
+			c.firstRead, c.readTick = changes.advanced.firstReadOf(now, t.table.Stream.Id), max(tick, t.tick)
+		}
+		if err := c.checkTableLock(now); err != nil {
+			return err
 		}
 		tables = append(tables, c)
 	}
@@ -73,13 +76,17 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 			}
 			return nil
 		}
+		if fault.HasReason(err, replica.ReasonContended) {
+			return errContended
+		}
 		if !fault.HasReason(err, replica.ReasonChanged) {
 			return err
 		}
 		if reads != nil && checked { // the written rows are unchanged, so the conflict is with the reads
 			return errDependencies
 		}
-		// A new primary treats all rows as changed before its term. Comparing the rows at a later tick shows whether the conflict is real.
+		// A primary treats all rows as changed where it cannot tell, as after a producer's batch. Comparing the rows at a later tick shows whether
+		// the conflict is real. That overlooks a transaction that has only locked them, for which the next attempt states its ReadTick.
 		for _, c := range tables {
 			if err := c.check(ctx); err != nil {
 				return err
@@ -94,9 +101,15 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 	}
 }
 
+var errContended = fault.SQL(fault.Conflict, "40001", "could not serialize access due to concurrent update: another transaction may have locked a row that this one "+
+	"has locked or changed; retry the transaction").WithReason("SERIALIZATION_FAILURE")
+
 // addChanges adds a transaction's rows and records to a set.
 func addChanges(set *commitSet, tables []*tableCommit, streams []*streamChanges) error {
 	for _, c := range tables {
+		if c.since > c.readTick && slices.ContainsFunc(c.rows, func(r *changedRow) bool { return r.stored }) {
+			set.lockedAt(c.ch.Table.Stream, c.readTick)
+		}
 		for _, r := range c.rows {
 			add := set.AddRow
 			if r.shared {
@@ -122,6 +135,7 @@ type tableCommit struct {
 	rows    []*changedRow
 	since   ids.Tick // the newest tick at which the rows are known to be unchanged
 
+	readTick  ids.Tick // the tick from which the transaction holds its rows
 	firstRead ids.Tick // see checkEarlierReads; 0 unless the snapshot has advanced
 }
 
@@ -130,7 +144,7 @@ func (wr *Writer) newTableCommit(t *tableChanges, tick ids.Tick) (*tableCommit, 
 	if err := checkSameColumns(wr.catalog.Snapshot(), table); err != nil {
 		return nil, err
 	}
-	c := &tableCommit{changeStatement: newChangeStatement(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), checked: t.rules, since: tick}
+	c := &tableCommit{changeStatement: newChangeStatement(wr, &dml.Change{Table: table, Kind: dml.ChangeUpdate}), checked: t.rules, since: tick, readTick: tick}
 	for _, r := range t.rows {
 		if r.value != nil || r.stored { // otherwise it was inserted and deleted again
 			c.rows = append(c.rows, r)
@@ -168,6 +182,9 @@ func (c *tableCommit) check(ctx context.Context) error {
 	}
 	if !c.checked.isCurrent(now, c.ch.Table) {
 		return errOtherRules
+	}
+	if err := c.checkTableLock(now); err != nil {
+		return err
 	}
 	for part := range slices.Chunk(c.rows, reading.MaxKeysPerRead) {
 		if err := c.checkRows(ctx, snap, part); err != nil {
@@ -210,7 +227,7 @@ func (c *tableCommit) concurrentUpdate(rows *record.Delta, i int) error {
 }
 
 // keysOf returns the record keys of the changes, and rows in which only the key columns are set.
-func (c *tableCommit) keysOf(changes []*changedRow) ([][]byte, *record.Delta, error) {
+func (c *changeStatement) keysOf(changes []*changedRow) ([][]byte, *record.Delta, error) {
 	def := c.ch.Table.Stream
 	dec, err := dataflow.NewDecoder(def, c.tableScan().Columns)
 	if err != nil {

@@ -21,6 +21,16 @@ type commitSet struct {
 	finished []commits.Write
 	// rows are the first rows of the set, from which a group of transactions builds its own batches.
 	rows []commits.Row
+	// readTicks has the commits.Write.ReadTick of the tables that need one, by log.
+	readTicks map[uint64]ids.Tick
+}
+
+// lockedAt makes the commit fail if another transaction has locked one of the set's rows of a table after a tick.
+func (c *commitSet) lockedAt(table *streamv1.Stream, tick ids.Tick) {
+	if c.readTicks == nil {
+		c.readTicks = map[uint64]ids.Tick{}
+	}
+	c.readTicks[table.Id] = tick
 }
 
 // AddRow is commits.Set.AddRow. key and value must not change afterwards.
@@ -56,7 +66,8 @@ func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {
 // apply commits a set of changes at one tick in all logs, or in none, and returns the tick. The errors are those of commits.Server.Commit.
 func (wr *Writer) apply(ctx context.Context, set *commitSet) (ids.Tick, error) {
 	writes, size := slices.Insert(set.Writes(), 0, set.finished...), 0
-	for _, w := range writes {
+	for i, w := range writes {
+		writes[i].ReadTick = set.readTicks[uint64(w.Log)]
 		for _, b := range w.Batches {
 			size += len(b.Payload)
 		}
@@ -65,7 +76,7 @@ func (wr *Writer) apply(ctx context.Context, set *commitSet) (ids.Tick, error) {
 	if len(writes) == 0 {
 		return 0, nil
 	}
-	plain := len(set.claims)+len(set.finished) == 0
+	plain := len(set.claims)+len(set.finished)+len(set.readTicks) == 0
 	if plain && commits.CanGroup(set.rows, writes) {
 		return wr.engine.groups.Commit(ctx, &wr.pace, wr.reader.Seen, set.rows, writes)
 	}

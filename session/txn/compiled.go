@@ -141,6 +141,9 @@ func (wr *Writer) changeCompiled(ctx context.Context, st syntax.Statement, memor
 	if wr.tc.Writable(string(c.ch.Kind)) != nil || wr.auth.CheckNotInternal(ctx, c.ch.Table.Name) != nil {
 		return nil, nil
 	}
+	if waited, err := wr.awaitTable(ctx, c.ch.Table.Stream.Id); waited || err != nil {
+		return nil, err
+	}
 	ctx, cancel := retry.WithinDeadline(ctx, wr.engine.limits.StatementTimeout)
 	defer cancel()
 	c.returned.memory, c.scratch = memory, c.scratch[:0]

@@ -63,13 +63,18 @@ func (k *constraintChecker) affected(rules *keyRules, take func(*keyEvent) (stri
 	return out
 }
 
-func (k *constraintChecker) checkUnique(ctx context.Context, rules *keyRules, u uniqueRule) error {
-	values := k.affected(rules, func(e *keyEvent) (string, bool) {
-		if !e.gained(u.fact, u.NullsEqual) {
+// gained returns the values of a fact that the changed rows of a table have gained. nulls is as in keyEvent.gained.
+func (k *constraintChecker) gained(rules *keyRules, fact int, nulls bool) map[string]bool {
+	return k.affected(rules, func(e *keyEvent) (string, bool) {
+		if !e.gained(fact, nulls) {
 			return "", false
 		}
-		return e.has[u.fact], true
+		return e.has[fact], true
 	})
+}
+
+func (k *constraintChecker) checkUnique(ctx context.Context, rules *keyRules, u uniqueRule) error {
+	values := k.gained(rules, u.fact, u.NullsEqual)
 	found := map[string]bool{}
 	return k.holders(ctx, rules, u.fact, values, func(value string, _ *record.Delta, _ int) error {
 		if found[value] {
@@ -103,12 +108,7 @@ func (k *constraintChecker) missing(ctx context.Context, rules *keyRules, fact i
 
 // checkChildren checks that the referenced rows exist.
 func (k *constraintChecker) checkChildren(ctx context.Context, rules *keyRules, c childRule) error {
-	values := k.affected(rules, func(e *keyEvent) (string, bool) {
-		if !e.gained(c.fact, false) {
-			return "", false
-		}
-		return e.has[c.fact], true
-	})
+	values := k.gained(rules, c.fact, false)
 	if len(values) == 0 {
 		return nil
 	}

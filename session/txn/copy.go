@@ -3,15 +3,12 @@ package txn
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -21,7 +18,8 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// CopyTarget appends COPY's rows to a stream, or inserts them into a table.
+// CopyTarget appends COPY's rows to a stream, or inserts them into a table. Outside a transaction it spools them until Commit, so that a slow or
+// failing client blocks nobody and leaves nothing behind. Close must be called last.
 type CopyTarget struct {
 	wr       *Writer
 	object   *sql.Object
@@ -34,11 +32,9 @@ type CopyTarget struct {
 
 	underPolicies bool // set by permitted
 
-	seen [copyAhead]ids.Tick // the session's tick before each of the last batches, oldest first
+	spool *spool // nil in a transaction; a block has rows with the given columns, or the records for a stream
+	rows  int64  // in the spool
 }
-
-// copyAhead is the number of batches that COPY may write before the table has applied them.
-const copyAhead = 3
 
 // Columns returns the columns that COPY's rows have, in order.
 func (t *CopyTarget) Columns() record.Schema { return t.given }
@@ -72,7 +68,7 @@ func (t *CopyTarget) bind(ctx context.Context) error {
 	}
 	for k, i := range t.at {
 		if t.at[k] = columnWithNumber(o.Stream, columnNumber(t.stream, i)); t.at[k] < 0 {
-			return fault.New(fault.Conflict, "column %q of table %q was dropped or converted during COPY; the earlier batches remain", t.given[k].Name, o.Name)
+			return fault.New(fault.Conflict, "column %q of table %q was dropped or converted during COPY", t.given[k].Name, o.Name)
 		}
 	}
 	t.object, t.stream, t.all = o, o.Stream, catalogcache.SchemaOf(o.Stream.Columns)
@@ -116,25 +112,51 @@ func (t *CopyTarget) number(ctx context.Context, rows *record.Delta) error {
 	return err
 }
 
-// Append writes rows. It does not retain them.
+// Append adds rows. It does not retain them.
 func (t *CopyTarget) Append(ctx context.Context, rows *record.Delta) error {
 	ctx = t.wr.reader.LimitMemory(ctx)
 	if err := cmp.Or(t.permitted(), t.wr.Throttle(ctx)); err != nil {
 		return err
 	}
-	for {
-		err := t.appendBound(ctx, rows)
-		if !errors.Is(err, errOtherColumns) {
-			return err
-		}
-		if err := t.bind(ctx); err != nil { // each further round needs another ALTER
-			return err
-		}
+	t.rows += int64(rows.N)
+	switch {
+	case !t.isTable():
+		return t.appendRecords(ctx, rows)
+	case t.spool != nil:
+		return t.spoolRows(rows)
 	}
+	own := record.NewDelta(t.given, rows.N) // the transaction may retain them
+	own.AppendAll(rows)
+	return t.whileBound(ctx, func() error { return t.insert(ctx, own) })
 }
 
-// appendBound writes rows with the columns that bind has found.
-func (t *CopyTarget) appendBound(ctx context.Context, rows *record.Delta) error {
+// Commit writes the spooled rows. In a transaction it does nothing.
+func (t *CopyTarget) Commit(ctx context.Context) error {
+	if t.spool == nil || t.rows == 0 {
+		return nil
+	}
+	ctx = t.wr.reader.LimitMemory(ctx)
+	if err := t.permitted(); err != nil {
+		return err
+	}
+	if t.isTable() {
+		return t.whileBound(ctx, func() error { return t.commitRows(ctx) })
+	}
+	return t.commitRecords(ctx)
+}
+
+// Close discards the rows that have not been committed.
+func (t *CopyTarget) Close() error {
+	if t.spool == nil {
+		return nil
+	}
+	return t.spool.end()
+}
+
+func (t *CopyTarget) isTable() bool { return len(t.stream.PrimaryKey) > 0 }
+
+// complete adds the omitted columns to rows.
+func (t *CopyTarget) complete(ctx context.Context, rows *record.Delta) (*record.Delta, error) {
 	full := &record.Delta{N: rows.N, Cols: make([]record.Column, len(t.all))}
 	for k, i := range t.at {
 		full.Cols[i] = rows.Cols[k]
@@ -147,48 +169,7 @@ func (t *CopyTarget) appendBound(ctx context.Context, rows *record.Delta) error 
 			}
 		}
 	}
-	if err := t.number(ctx, full); err != nil {
-		return err
-	}
-	if len(t.stream.PrimaryKey) > 0 {
-		own := full
-		if t.wr.tc.tx.status != txIdle { // a transaction may retain the rows
-			own = record.NewDelta(t.all, rows.N)
-			own.N = full.N
-			for i := range own.Cols {
-				own.Cols[i].AppendAll(&full.Cols[i])
-			}
-		}
-		var number []int
-		for i, c := range t.stream.Columns {
-			if c.Identity != 0 && !slices.Contains(t.at, i) {
-				number = append(number, i)
-			}
-		}
-		t.wr.copyFrom = t.seen[0]
-		defer func() { t.wr.copyFrom = 0 }()
-		copy(t.seen[:], t.seen[1:])
-		t.seen[copyAhead-1] = t.wr.reader.Seen
-		return t.wr.insertRows(ctx, t.stream, own, number)
-	}
-	records := make([]*millracev1.Record, rows.N)
-	for i := range records {
-		value, err := t.enc.Encode(nil, full, i)
-		if err != nil {
-			return err
-		}
-		records[i] = &millracev1.Record{Value: value}
-	}
-	if t.underPolicies {
-		var batch formats.BatchBuilder
-		for _, r := range records {
-			batch.Add(nil, false, r.Value)
-		}
-		if err := t.wr.CheckBatch(ctx, t.stream, batch.Payload(), formats.Meta{Schema: t.stream.Schema}); err != nil {
-			return err
-		}
-	}
-	return t.wr.write(ctx, t.stream, records)
+	return full, t.number(ctx, full)
 }
 
 // CopyInto authorizes COPY FROM and returns its target.
@@ -233,6 +214,10 @@ func (wr *Writer) CopyInto(ctx context.Context, relation string, columns []strin
 		}
 		t.at = append(t.at, i)
 		t.given = append(t.given, t.all[i])
+	}
+	if !wr.tc.InBlock() {
+		t.spool = &spool{}
+		t.spool.space, t.spool.end = wr.engine.gateway.NewSpill()
 	}
 	return t, nil
 }

@@ -10,12 +10,10 @@ import (
 
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
-	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
-	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -41,28 +39,40 @@ func (wr *Writer) Change(ctx context.Context, st syntax.Statement, out result.Ou
 	return c.tag(), c.returned.send(out)
 }
 
+// planChange plans and authorizes a change, once no other session has locked its table.
+func (wr *Writer) planChange(ctx context.Context, plan func(sql.Catalog) (*dml.Change, error)) (*changeStatement, error) {
+	for {
+		ch, err := resolve.Plan(ctx, wr.names, plan)
+		if err != nil {
+			return nil, err
+		}
+		if err := cmp.Or(wr.tc.Writable(string(ch.Kind)), wr.auth.CheckNotInternal(ctx, ch.Table.Name)); err != nil {
+			return nil, err
+		}
+		if waited, err := wr.awaitTable(ctx, ch.Table.Stream.Id); err != nil {
+			return nil, err
+		} else if !waited { // otherwise the holder may have altered or dropped the table
+			c := newChangeStatement(wr, ch)
+			c.plan, c.seed = plan, newSeed()
+			return c, c.prepare()
+		}
+	}
+}
+
 // runChange executes a change over the rows of its plan, or over the given rows.
 func (wr *Writer) runChange(ctx context.Context, plan func(sql.Catalog) (*dml.Change, error), given *record.Delta, memory *reading.Holding) (*changeStatement, error) {
-	ch, err := resolve.Plan(ctx, wr.names, plan)
+	c, err := wr.planChange(ctx, plan)
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(wr.tc.Writable(string(ch.Kind)), wr.auth.CheckNotInternal(ctx, ch.Table.Name)); err != nil {
-		return nil, err
-	}
-	if err := wr.tc.commitBeforeView(ctx, ch.Plan); err != nil {
+	if err := wr.tc.commitBeforeView(ctx, c.ch.Plan); err != nil {
 		return nil, err
 	}
 	limited, cancel := retry.WithinDeadline(ctx, wr.engine.limits.StatementTimeout)
 	defer cancel()
-	c := newChangeStatement(wr, ch)
-	c.plan, c.copied, c.given, c.seed = plan, given, given, newSeed()
+	c.copied, c.given, c.returned.memory = given, given, memory
 	wr.drawn = &statementNumbers{at: map[uint64]int{}}
 	defer func() { wr.drawn = nil }()
-	c.returned.memory = memory
-	if err := c.prepare(); err != nil {
-		return nil, err
-	}
 	if wr.tc.tx.status == txOpen {
 		return c, c.runInTransactionReplanning(limited)
 	}
@@ -85,46 +95,6 @@ func (c *changeStatement) takeTurn(ctx context.Context) (done func(), err error)
 		return nil, fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "table %q: waiting for concurrent changes", c.ch.Table.Name)
 	}
 	return func() { w.turn <- struct{}{} }, nil
-}
-
-// insertRows inserts the rows of COPY, which have the columns of log, into its table. number lists the identity columns that need values.
-func (wr *Writer) insertRows(ctx context.Context, log *streamv1.Stream, rows *record.Delta, number []int) error {
-	table := log.Name
-	plan := func(c sql.Catalog) (*dml.Change, error) {
-		o, ok := c.Lookup(table)
-		if !ok || o.Kind != syntax.ObjectTable {
-			return nil, fault.SQL(fault.NotFound, "42P01", "unknown table %q", table)
-		}
-		if err := wr.auth.Check(access.Insert, access.Object{Class: access.Relation, Name: table, Kind: string(o.Kind)}); err != nil {
-			return nil, err
-		}
-		if !sameLayout(o.Stream, log) {
-			return nil, errOtherColumns
-		}
-		p, err := dml.PlanDefaults(o, wr.names.Locale)
-		ch := &dml.Change{Table: o, Plan: p, Kind: dml.ChangeInsert, Random: dml.RandomColumns(o), Numbered: number}
-		return ch, err
-	}
-	memory := wr.engine.memory.Begin(ctx)
-	defer memory.End()
-	_, err := wr.runChange(ctx, plan, rows, memory)
-	return err
-}
-
-// errOtherColumns means that the rows of COPY do not have the table's current columns. Nothing has been written.
-var errOtherColumns = errors.New("the table's columns have changed")
-
-// sameLayout reports whether two definitions of a table have the same columns in the same positions, whatever their names.
-func sameLayout(a, b *streamv1.Stream) bool {
-	if a.Id != b.Id || len(a.Columns) != len(b.Columns) {
-		return false
-	}
-	for i := range a.Columns {
-		if columnNumber(a, i) != columnNumber(b, i) {
-			return false
-		}
-	}
-	return true
 }
 
 // changeStatement executes one INSERT, UPDATE or DELETE on a table.
@@ -234,6 +204,9 @@ var errOtherRules = fault.SQL(fault.Conflict, "40001", "the constraints of a tab
 func (c *changeStatement) commit(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
 	now, err := c.wr.catalog.Covering(ctx, tick) // the primaries accept the rows unless the definition has changed after tick
 	if err != nil {
+		return false, err
+	}
+	if err := c.checkTableLocks(ctx, now, tick); err != nil {
 		return false, err
 	}
 	defer c.wr.engine.writers.begin(now)()

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -12,18 +13,21 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/views/progress"
 )
 
-// An UPDATE or DELETE whose rows do not fit in memory runs as a bulk transaction. It locks the table, scans it, and appends the changes while
-// it reads. All of them still commit at one tick. See ../DESIGN.md.
+// A statement whose rows do not fit in memory runs as a bulk transaction. It locks its tables, and appends the changes while it computes
+// them. All of them still commit at one tick. See ../DESIGN.md.
 
 const (
 	// changeOverhead is the approximate memory that the ordinary path needs for each changed row, besides its columns.
 	changeOverhead = 200
+	// bulkRowOverhead is what a row counts against Limits.BulkBytes, besides its columns.
+	bulkRowOverhead = 32
 	// bulkFlushBytes is how many bytes of old and new rows go into one round of batches. Views cannot divide a batch, so it must stay small.
 	bulkFlushBytes = 1 << 20
 	// bulkAttempts bounds how often a statement starts over after a failover or a stall has aborted it.
@@ -55,24 +59,11 @@ func (c *changeStatement) allowsBulk() bool {
 	return true
 }
 
-// runBulk runs the statement as a bulk transaction. If a row rules that out, it falls back to the ordinary path.
-func (c *changeStatement) runBulk(ctx context.Context) (err error) {
+// runBulk runs an UPDATE or DELETE as a bulk transaction. If a row rules that out, it falls back to the ordinary path.
+func (c *changeStatement) runBulk(ctx context.Context) error {
 	drawn := c.wr.drawn
 	c.wr.drawn = nil // recording the results of nextval() for a retry would take memory for each row
-	for attempt := 1; ; attempt++ {
-		if err = c.tryBulk(ctx); commits.IsStaleWidth(err) {
-			err = errOtherRules
-		}
-		if attempt == bulkAttempts || !errors.Is(err, errOtherRules) && !fault.HasReason(err, commits.ReasonAborted) {
-			break
-		}
-		if err := c.replan(ctx); err != nil {
-			return err
-		}
-	}
-	if errors.Is(err, errOtherRules) {
-		return fault.SQL(fault.Conflict, "40001", "table %q was altered while the statement ran; retry", c.ch.Table.Name)
-	}
+	err := c.wr.changeInBulk(ctx, c)
 	if !errors.Is(err, errNotBulk) {
 		return err
 	}
@@ -82,70 +73,129 @@ func (c *changeStatement) runBulk(ctx context.Context) (err error) {
 	return c.run(ctx)
 }
 
-func (c *changeStatement) tryBulk(ctx context.Context) error {
-	en, rd := c.wr.engine, c.wr.reader
-	bulk, err := en.committer.BeginBulk(ctx, c.bulkLocks())
+// changeInBulk runs statements that update or delete rows as one bulk transaction.
+func (wr *Writer) changeInBulk(ctx context.Context, all ...*changeStatement) error {
+	return wr.runInBulk(ctx, all, func(bulk *commits.Bulk) error {
+		w := &bulkWriter{all: all, bulk: bulk}
+		for _, c := range all {
+			if err := w.scan(ctx, c); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// runInBulk commits what write appends to the tables of some statements. It starts over, with new plans, if the transaction was aborted.
+func (wr *Writer) runInBulk(ctx context.Context, all []*changeStatement, write func(*commits.Bulk) error) error {
+	for failures := 0; ; {
+		switch err := wr.tryBulk(ctx, all, write); {
+		case fault.HasReason(err, replica.ReasonTableBusy) && ctx.Err() == nil: // another large statement may take any time
+		case fault.HasReason(err, commits.ReasonAborted):
+			if failures++; failures == bulkAttempts {
+				return err
+			}
+		case errors.Is(err, errOtherRules) || commits.IsStaleWidth(err) || reading.IsReplaced(err):
+			if failures++; failures == bulkAttempts {
+				return fault.SQL(fault.Conflict, "40001", "table %q was altered or locked while the statement ran; retry", all[0].ch.Table.Name)
+			}
+		default:
+			return err
+		}
+		for _, c := range all {
+			if _, err := wr.awaitTable(ctx, c.ch.Table.Stream.Id); err != nil {
+				return err
+			}
+			if err := c.replan(ctx); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+func (wr *Writer) tryBulk(ctx context.Context, all []*changeStatement, write func(*commits.Bulk) error) error {
+	var logs []ids.StreamID
+	var inputs []reading.Input
+	for _, c := range all {
+		logs, inputs = append(logs, c.bulkLocks()...), append(inputs, reading.InputsOf(c.tablePlan())...)
+	}
+	slices.Sort(logs)
+	bulk, err := wr.engine.committer.BeginBulk(ctx, slices.Compact(logs))
 	if err != nil {
 		return err
 	}
 	defer bulk.End()
-	if err := rd.CatchUp(ctx); err != nil {
+	if err := wr.reader.CatchUp(ctx); err != nil {
 		return err
 	}
-	snap, err := rd.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), purpose: forCommit})
-	if err == nil {
-		w := &bulkWriter{c: c, bulk: bulk, snap: snap, rows: record.NewDelta(c.ch.Plan.Output, 0)}
-		c.changed = 0
-		if err = en.gateway.Query(ctx, c.ch.Plan, snap, func(d *record.Delta) error { return w.add(ctx, d) }); err == nil {
-			err = w.flush(ctx)
-		}
+	if err := write(bulk); err != nil {
+		return err
 	}
-	if reading.IsReplaced(err) {
-		return errOtherRules
-	}
+	tick, err := wr.commitBulk(ctx, all, bulk)
 	if err != nil {
 		return err
 	}
-	tick, err := c.commitBulk(ctx, bulk)
-	if err != nil {
-		return err
-	}
-	rd.Acknowledge(tick)
+	wr.reader.Acknowledge(tick)
 	// The change is committed, so an error here is not the statement's. Waiting spares the client's next read a timeout.
 	wait, cancel := retry.WithinDeadline(ctx, bulkApplyWait)
 	defer cancel()
-	_, _ = en.gateway.Readable(wait, reading.InputsOf(c.tablePlan()), tick, 0, bulkApplyWait)
+	_, _ = wr.engine.gateway.Readable(wait, inputs, tick, 0, bulkApplyWait)
 	return nil
 }
 
-// bulkLocks returns the logs to lock. A DELETE also locks the referencing tables, so that no reference is added after it has looked for them.
+// bulkLocks returns the logs to lock. They include those at the other end of a foreign key, which must not change after it has been checked.
 func (c *changeStatement) bulkLocks() []ids.StreamID {
 	logs := []ids.StreamID{ids.StreamID(c.ch.Table.Stream.Id)}
-	if c.rules != nil && c.ch.Kind == dml.ChangeDelete {
+	switch {
+	case c.rules == nil:
+	case c.ch.Kind == dml.ChangeDelete:
 		for _, p := range c.rules.parents {
 			logs = append(logs, ids.StreamID(p.child))
+		}
+	case c.ch.Kind == dml.ChangeInsert:
+		for _, child := range c.rules.children {
+			logs = append(logs, ids.StreamID(child.Table))
 		}
 	}
 	return logs
 }
 
-// commitBulk commits if the table still has the columns and constraints that the changes were computed for.
-func (c *changeStatement) commitBulk(ctx context.Context, bulk *commits.Bulk) (ids.Tick, error) {
-	if err := c.wr.catalog.Sync(ctx); err != nil { // its batches state no snapshot, so the primaries cannot check the definition
+// commitBulk commits if the tables still have the columns and constraints that the changes were computed for, and no other session has locked them.
+func (wr *Writer) commitBulk(ctx context.Context, all []*changeStatement, bulk *commits.Bulk) (ids.Tick, error) {
+	// The catalog is then at least as new as Seen, and the primaries detect any later change.
+	if err := cmp.Or(wr.reader.CatchUp(ctx), wr.catalog.Sync(ctx)); err != nil {
 		return 0, err
 	}
-	now := c.wr.catalog.Snapshot()
-	defer c.wr.engine.writers.begin(now)()
-	table, err := now.CurrentTable(c.ch.Table.Stream.Id)
-	if err != nil || table.ID != c.ch.Table.ID || table.Stream.Schema != c.ch.Table.Stream.Schema || !c.rules.same(rulesOf(now, table)) {
-		return 0, errOtherRules
+	now := wr.catalog.Snapshot()
+	defer wr.engine.writers.begin(now)()
+	for _, c := range all {
+		table, err := now.CurrentTable(c.ch.Table.Stream.Id)
+		if err != nil || table.ID != c.ch.Table.ID || table.Stream.Schema != c.ch.Table.Stream.Schema || !c.rules.same(rulesOf(now, table)) ||
+			wr.lockedSince(now, table.Stream.Id, wr.reader.Seen) {
+			return 0, errOtherRules
+		}
 	}
-	return bulk.Commit(ctx, progress.TickStep)
+	return bulk.Commit(ctx, progress.TickStep, wr.reader.Seen)
 }
 
-// bulkWriter turns the rows of a statement's query into batches of a bulk transaction.
+// writeOwn appends the rows in c.own to a bulk transaction.
+func (c *changeStatement) writeOwn(ctx context.Context, bulk *commits.Bulk) error {
+	set, size := c.wr.engine.newCommitSet(), 0
+	for _, r := range c.own.rows {
+		if err := set.AddRow(c.ch.Table.Stream, 0, []byte(r.key), r.value); err != nil {
+			return err
+		}
+		size += len(r.key) + len(r.value)
+	}
+	c.changed += int64(len(c.own.rows))
+	c.wr.engine.quotas.Charge(c.wr.auth.Login.Role, int64(size))
+	return bulk.Write(ctx, set.Writes())
+}
+
+// bulkWriter turns the rows of the statements' queries into batches of a bulk transaction.
 type bulkWriter struct {
-	c     *changeStatement
+	all   []*changeStatement
+	c     *changeStatement // the running one
 	bulk  *commits.Bulk
 	snap  *reading.Snapshot
 	rows  *record.Delta // not written yet
@@ -153,9 +203,20 @@ type bulkWriter struct {
 	total int64         // the estimated size of all rows so far
 }
 
+// scan writes the changes of one statement.
+func (w *bulkWriter) scan(ctx context.Context, c *changeStatement) (err error) {
+	w.c, w.rows, w.total, c.changed = c, record.NewDelta(c.ch.Plan.Output, 0), 0, 0
+	if w.snap, err = c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), purpose: forCommit}); err != nil {
+		return err
+	}
+	if err := c.wr.engine.gateway.Query(ctx, c.ch.Plan, w.snap, func(d *record.Delta) error { return w.add(ctx, d) }); err != nil {
+		return err
+	}
+	return w.flush(ctx)
+}
+
 func (w *bulkWriter) add(ctx context.Context, d *record.Delta) error {
-	const rowOverhead = 32
-	each := d.Bytes()/int64(max(d.N, 1)) + rowOverhead
+	each := d.Bytes()/int64(max(d.N, 1)) + bulkRowOverhead
 	if w.total += each * int64(d.N); w.total > w.c.wr.engine.limits.BulkBytes {
 		return fault.SQL(fault.Exhausted, "53200", "the statement changes more than %d MiB of rows, which is the limit with this --memory; divide it with a WHERE clause",
 			w.c.wr.engine.limits.BulkBytes>>20)
@@ -183,18 +244,9 @@ func (w *bulkWriter) flush(ctx context.Context) error {
 	if err := w.checkConstraints(ctx); err != nil {
 		return err
 	}
-	set, size := c.wr.engine.newCommitSet(), 0
-	for _, r := range c.own.rows {
-		if err := set.AddRow(c.ch.Table.Stream, 0, []byte(r.key), r.value); err != nil {
-			return err
-		}
-		size += len(r.key) + len(r.value)
-	}
-	c.changed += int64(len(c.own.rows))
-	c.wr.engine.quotas.Charge(c.wr.auth.Login.Role, int64(size))
 	w.rows.Reset()
 	w.held = 0
-	return w.bulk.Write(ctx, set.Writes())
+	return c.writeOwn(ctx, w.bulk)
 }
 
 // checkKeys rejects a change of the primary key, which could collide with a row of another batch.
@@ -229,7 +281,7 @@ func (w *bulkWriter) checkConstraints(ctx context.Context) error {
 		return err
 	}
 	for _, p := range c.rules.parents {
-		if c.ch.Truncate && p.child == c.ch.Table.Stream.Id {
+		if c.ch.Truncate && slices.ContainsFunc(w.all, func(o *changeStatement) bool { return o.ch.Table.Stream.Id == p.child }) {
 			continue // the referencing rows are deleted too
 		}
 		child, err := k.rulesOf(p.child)

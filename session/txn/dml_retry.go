@@ -33,7 +33,7 @@ func (c *changeStatement) run(ctx context.Context) error {
 	leave := func() {}
 	defer func() { leave() }()
 	defer c.wr.reader.changed.endStatement()
-	for a := (changeAttempt{byKey: true, current: c.wr.reader.strict.horizon != nil && c.wr.copyFrom == 0}); ; {
+	for a := (changeAttempt{byKey: true, current: c.wr.reader.strict.horizon != nil}); ; {
 		outcome, err := c.attempt(ctx, &a)
 		// Such a statement needs only the next tick; see finderFor.
 		if a.byKey && (outcome == changeRowChanged || outcome == changeConflict) {
@@ -76,10 +76,6 @@ func (c *changeStatement) attempt(ctx context.Context, a *changeAttempt) (_ chan
 	r := snapshotRequest{plan: c.readPlan(), purpose: forCommit}
 	if a.byKey {
 		r.key = c.keyAccess()
-	}
-	// The first attempt at a batch of COPY need not wait until the table has applied the latest batches, because the commit detects a repeated key.
-	if a.failures == 0 && !a.current && c.rules == nil && c.wr.tc.DefaultIsolation != Serializable {
-		r.seen = c.wr.copyFrom
 	}
 	snap, err := c.wr.reader.chooseSnapshot(ctx, r)
 	a.byKey = snap != nil && snap.MustSee != 0

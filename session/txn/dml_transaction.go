@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"hash/maphash"
@@ -155,6 +156,9 @@ func (wr *Writer) mergeInto(changes *changeSet, table *sql.Object, own *ownWrite
 			held.Add(rowlocks.Key(table.Stream.Id, []byte(r.key)), r.shared)
 		}
 	}
-	wr.tc.tx.changes.change(table, own.rules, own.rows)
+	changes.change(table, own.rules, own.rows)
+	if t := changes.of(table.ID); t != nil {
+		t.tick = cmp.Or(t.tick, wr.tc.tx.tick)
+	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/proto/streamv1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/sql/plancache"
@@ -27,6 +28,9 @@ type Limits struct {
 	TransactionBytes int64         // of buffered changes; views receive them all in one tick
 	BulkBytes        int64         // of the old and new rows of a bulk transaction; views receive them in at most 255 pieces
 }
+
+// buffered returns how many bytes of changes a transaction may hold until COMMIT.
+func (l Limits) buffered() int64 { return min(MaxBufferedBytes, l.TransactionBytes) }
 
 // Leader is the cluster's leader as a source of ticks and catalog changes.
 type Leader interface {
@@ -48,6 +52,8 @@ type Committer interface {
 type Appender interface {
 	commits.Placer
 	Append(context.Context, *millracev1.AppendRequest) (*millracev1.AppendResponse, error)
+	// CheckRecords returns the error with which Append would reject records.
+	CheckRecords(context.Context, *streamv1.Stream, []*millracev1.Record) error
 	AppendSamples(ctx context.Context, stream string, samples *sample.Batch, seen ids.Tick) (ids.Tick, error)
 	// Ends returns the end offset of each partition of a stream. The cluster must be upgraded.
 	Ends(ctx context.Context, stream uint64) ([]uint64, ids.Tick, error)

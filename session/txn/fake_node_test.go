@@ -61,11 +61,12 @@ type fakeNode struct {
 	engine  *Engine
 	table   *sql.Object
 
-	reaching  sync.Mutex // a statement asks about its inputs concurrently
-	open      ids.Tick   // stamps the writes; all earlier ticks are readable
-	versions  map[int64][]rowVersion
-	changedAt map[uint64]ids.Tick // by the hash of a key, or by a claim
-	termBegan ids.Tick            // the primaries treat all rows as changed up to this tick
+	reaching   sync.Mutex // a statement asks about its inputs concurrently
+	open       ids.Tick   // stamps the writes; all earlier ticks are readable
+	versions   map[int64][]rowVersion
+	changedAt  map[uint64]ids.Tick // by the hash of a key, or by a claim
+	termBegan  ids.Tick            // the primaries treat all rows as changed up to this tick
+	producedAt ids.Tick            // of the last batch without keys
 
 	// beforeCommit, if not nil, runs before each attempt to commit. An error rejects the attempt.
 	beforeCommit func() error
@@ -231,7 +232,7 @@ func (n *fakeNode) onNextCommit(f func() error) {
 }
 
 func (n *fakeNode) changedSince(hash uint64, tick ids.Tick) bool {
-	return max(n.changedAt[hash], n.termBegan) > tick
+	return max(n.changedAt[hash], n.termBegan, n.producedAt) > tick
 }
 
 func (n *fakeNode) Barrier(context.Context) (uint64, error)      { return n.applied.State().Index, nil }
@@ -252,6 +253,9 @@ func (n *fakeNode) Commit(_ context.Context, seen ids.Tick, writes []commits.Wri
 	for _, w := range writes {
 		for _, b := range w.Batches {
 			conflict = conflict || slices.ContainsFunc(b.Keys, func(key uint64) bool { return n.changedSince(key, w.Since) })
+			if !conflict && w.ReadTick != 0 && !n.acceptsAll && slices.ContainsFunc(b.Keys, func(key uint64) bool { return max(n.changedAt[key], n.termBegan) > w.ReadTick }) {
+				return commits.Result{}, fault.New(fault.Conflict, "a key was locked").WithReason(replica.ReasonContended)
+			}
 		}
 	}
 	if conflict && !n.acceptsAll {

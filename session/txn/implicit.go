@@ -40,13 +40,16 @@ func (tc *Controller) JoinImplicit(ctx context.Context, st syntax.Statement) err
 	if t, ok := st.(*syntax.Truncate); ok && (t.Restart || tc.writer.namesStream(t)) { // these cannot be rolled back
 		return tc.endImplicitEarly(ctx)
 	}
-	switch st.(type) {
+	switch st := st.(type) {
 	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify, *syntax.ReportJobs:
 		if followed && tc.tx.status == txIdle {
 			tc.beginImplicit()
 		}
 		return nil
 	case *syntax.Select:
+		if followed && tc.tx.status == txIdle && (st.Lock != nil || len(syntax.LockingSubqueries(st)) > 0) {
+			tc.beginImplicit()
+		}
 		return nil
 	}
 	if t, ok := st.(*syntax.Transaction); ok && t.Action == syntax.Rollback && tc.tx.implicit != nil {

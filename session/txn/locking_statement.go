@@ -1,9 +1,14 @@
 package txn
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -12,28 +17,28 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// ObservesLocks reports whether a statement has SKIP LOCKED or NOWAIT, and must be run with WithLocks.
-func ObservesLocks(st syntax.Statement) bool {
-	q, isQuery := st.(*syntax.Select)
-	return isQuery && q.Lock.Observes() || len(syntax.LockingSubqueries(st)) > 0
+// NeedsRowLocks reports whether a statement must be run with WithLocks. Outside a transaction, the locks of a query end at once, so they matter
+// only for SKIP LOCKED and NOWAIT.
+func (tc *Controller) NeedsRowLocks(st syntax.Statement) bool {
+	subqueries := syntax.LockingSubqueries(st)
+	if q, isQuery := st.(*syntax.Select); isQuery {
+		return q.Lock.Observes() || slices.ContainsFunc(subqueries, func(sub *syntax.Select) bool { return tc.IsOpen() || sub.Lock.Observes() })
+	}
+	return len(subqueries) > 0
 }
 
 // Dispatch runs a query or DML statement.
 type Dispatch func(context.Context, syntax.Statement, result.Output) (tag string, err error)
 
-// WithLocks runs the subqueries with SKIP LOCKED or NOWAIT, and then passes the statement to run with their rows in their place. Outside a
+// WithLocks runs the subqueries that lock rows, and then passes the statement to run with their rows in their place. Outside a
 // transaction, it begins one, so that the locks last until the statement has committed.
 func (wr *Writer) WithLocks(ctx context.Context, st syntax.Statement, out result.Output, run Dispatch) (tag string, err error) {
 	if out == nil {
 		out = result.Discard
 	}
 	tc := wr.tc
-	if !wr.locksRows(ctx, st) {
-		const why = "SKIP LOCKED or NOWAIT has no effect: the query is correlated, reads no table directly, or may not update the table"
-		if err := out.Notice("01000", why); err != nil {
-			return "", err
-		}
-		return run(ctx, st, out)
+	if err := wr.checkSubqueries(ctx, st); err != nil {
+		return "", err
 	}
 	memory := wr.engine.memory.Begin(ctx)
 	defer memory.End()
@@ -66,29 +71,30 @@ func (wr *Writer) WithLocks(ctx context.Context, st syntax.Statement, out result
 	return tag, out.Rows(held.rows)
 }
 
-// locksRows reports whether all queries of a statement that have SKIP LOCKED or NOWAIT can run on their own and lock rows.
-func (wr *Writer) locksRows(ctx context.Context, st syntax.Statement) bool {
-	var queries []*syntax.Select
+// checkSubqueries rejects a statement unless each of its locking subqueries can run on its own.
+func (wr *Writer) checkSubqueries(ctx context.Context, st syntax.Statement) error {
 	for _, sub := range syntax.LockingSubqueries(st) {
-		queries = append(queries, syntax.Standalone(st, sub, wr.isRelation))
-	}
-	if q, ok := st.(*syntax.Select); ok && q.Lock != nil && !wr.tc.IsOpen() { // in a transaction, LockingQuery reports the obstacle
-		queries = append(queries, q)
-	}
-	for _, q := range queries {
-		if q == nil || wr.tc.ReadOnly() {
-			return false
+		q := syntax.Standalone(st, sub, wr.isRelation)
+		if _, merges := st.(*syntax.Merge); merges || q == nil {
+			return errDependentLock
 		}
-		tables, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) ([]compile.LockedTable, error) {
-			_, tables, err := compile.PlanLocked(q, c)
-			return tables, err
+		_, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*plan.Plan, error) {
+			p, _, err := compile.PlanLocked(q, c)
+			return p, err
 		})
-		if err != nil || len(tables) == 0 { // the statement reports an error that is its own
-			return false
+		if f, ok := errors.AsType[*fault.Error](err); ok && (f.GetSQLState() == syntax.StateNoRelation || f.GetSQLState() == "42703") {
+			// The name may be one of the enclosing query. If so, the whole statement is valid.
+			_, err = resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*compile.Description, error) { return wr.engine.statements.Prepare(st, nil, c) })
+			return cmp.Or(err, error(errDependentLock))
+		} else if err != nil {
+			return err
 		}
 	}
-	return true
+	return nil
 }
+
+var errDependentLock = fault.SQL(fault.Unsupported, "0A000", "FOR UPDATE and FOR SHARE are not supported in MERGE, or in a subquery that depends on the enclosing query; "+
+	"lock the rows in an earlier statement of the transaction")
 
 // isRelation reports whether an unqualified name may denote a relation.
 func (wr *Writer) isRelation(name string) bool {
@@ -112,7 +118,7 @@ func (wr *Writer) runLockingSubqueries(ctx context.Context, st syntax.Statement,
 	}
 	for _, sub := range syntax.LockingSubqueries(own) {
 		held := &bufferedOutput{Output: out, memory: memory}
-		q := syntax.Standalone(own, sub, func(string) bool { return false }) // locksRows has checked the names
+		q := syntax.Standalone(own, sub, func(string) bool { return false }) // checkSubqueries has checked the names
 		if _, err := wr.LockingQuery(ctx, q, held); err != nil {
 			return nil, err
 		}

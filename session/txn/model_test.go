@@ -120,18 +120,24 @@ func sameRow(a, b modelRows, id int64) bool {
 // model is one run.
 type model struct {
 	rng      *rand.Rand
-	states   []modelRows // all committed states, in order
+	states   []modelRows      // all committed states, in order
+	touched  []map[int64]bool // the rows that were written or locked to reach each state
 	outcomes map[string]int
 }
 
 func (m *model) latest() modelRows { return m.states[len(m.states)-1] }
 
-// mayConflict reports whether another session has changed a row that the transaction has touched in a state that explains it.
+// touchedAfter reports whether a row was written or locked after a state.
+func (m *model) touchedAfter(state int, id int64) bool {
+	return slices.ContainsFunc(m.touched[state+1:], func(rows map[int64]bool) bool { return rows[id] })
+}
+
+// mayConflict reports whether another session has changed or locked a row that the transaction has touched in a state that explains it.
 func (m *model) mayConflict(tx *modelTransaction) bool {
 	for i := tx.first; i < len(m.states); i++ {
 		_, touched, _ := tx.replay(m.states[i])
 		for id := range touched {
-			if slices.ContainsFunc(m.states[i:], func(later modelRows) bool { return !sameRow(m.states[i], later, id) }) {
+			if m.touchedAfter(i, id) {
 				return true
 			}
 		}
@@ -139,15 +145,16 @@ func (m *model) mayConflict(tx *modelTransaction) bool {
 	return false
 }
 
-// commit adds the state after a transaction, if a state explains it in which the rows that it writes are as they are now.
+// commit adds the state after a transaction, if a state explains it in which the rows that it writes are as they are now, and have not been
+// locked since.
 func (m *model) commit(tx *modelTransaction) bool {
-	for _, state := range m.states[tx.first:] {
+	for i, state := range m.states[tx.first:] {
 		rows, touched, ok := tx.replay(state)
 		next := maps.Clone(m.latest())
 		for id := range touched {
 			_, was := state[id]
 			n, is := rows[id]
-			ok = ok && (!was && !is || sameRow(state, m.latest(), id))
+			ok = ok && (!was && !is || sameRow(state, m.latest(), id) && !(was && m.touchedAfter(tx.first+i, id)))
 			if is {
 				next[id] = n
 			} else if was {
@@ -155,7 +162,7 @@ func (m *model) commit(tx *modelTransaction) bool {
 			}
 		}
 		if ok {
-			m.states = append(m.states, next)
+			m.states, m.touched = append(m.states, next), append(m.touched, touched)
 			return true
 		}
 	}
@@ -170,9 +177,13 @@ func (m *model) step(s *fakeSession, tx *modelTransaction) (_ *modelTransaction,
 		s.expect("BEGIN", "BEGIN")
 		return &modelTransaction{}, ""
 	case tx == nil:
-		next := maps.Clone(m.latest())
-		m.states = append(m.states, next)
-		if got, want := s.run(st.text), st.apply(next, map[int64]bool{}); got != want {
+		next, touched := maps.Clone(m.latest()), map[int64]bool{}
+		m.states, m.touched = append(m.states, next), append(m.touched, touched)
+		got, want := s.run(st.text), st.apply(next, touched)
+		if strings.HasPrefix(st.text, "SELECT") { // its locks end at once
+			clear(touched)
+		}
+		if got != want {
 			return nil, fmt.Sprintf("%s returned %q, want %q", st.text, got, want)
 		}
 		return nil, ""
@@ -211,13 +222,13 @@ func (s modelStep) String() string { return fmt.Sprintf("%s: %q;", s.text, s.res
 
 // runModel returns the first violation, or "". It adds the results of COMMIT to outcomes.
 func runModel(n *fakeNode, seed uint64, outcomes map[string]int) string {
-	m := &model{rng: rand.New(rand.NewPCG(seed, 0)), states: []modelRows{n.rowsAt(n.open)}, outcomes: outcomes}
+	m := &model{rng: rand.New(rand.NewPCG(seed, 0)), states: []modelRows{n.rowsAt(n.open)}, touched: []map[int64]bool{nil}, outcomes: outcomes}
 	sessions := []*fakeSession{n.newSession(), n.newSession(), n.newSession()}
 	open := make([]*modelTransaction, len(sessions))
 	for step := range 400 {
 		switch m.rng.IntN(40) {
 		case 0:
-			n.termBegan = n.open
+			n.producedAt = n.open
 		case 1, 2, 3, 4, 5, 6, 7, 8:
 			n.closeTick()
 			n.expireSharedSnapshots()

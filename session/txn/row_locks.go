@@ -16,7 +16,7 @@ import (
 )
 
 // LockingQuery runs SELECT ... FOR UPDATE in a transaction. Each row becomes a change to its current value, so COMMIT fails after a concurrent
-// change of the row, and a concurrent writer that commits later fails instead.
+// change or lock of the row, and a concurrent transaction that commits later fails instead.
 func (wr *Writer) LockingQuery(ctx context.Context, st *syntax.Select, out result.Output) (string, error) {
 	if err := wr.tc.Writable("SELECT FOR UPDATE"); err != nil {
 		return "", err
@@ -34,7 +34,7 @@ func (wr *Writer) LockingQuery(ctx context.Context, st *syntax.Select, out resul
 // lockRows implements LockingQuery. confirmable is as in planRead.
 func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Output, confirmable bool) (string, error) {
 	var tables []compile.LockedTable
-	p, snap, err := wr.reader.planRead(ctx, forStatement, confirmable, func(c sql.Catalog) (p *plan.Plan, err error) {
+	p, snap, err := wr.reader.planRead(ctx, forLock, confirmable, func(c sql.Catalog) (p *plan.Plan, err error) {
 		p, tables, err = compile.PlanLocked(st, c)
 		return p, err
 	})
@@ -60,11 +60,6 @@ func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Ou
 			return nil
 		}
 		told = true
-		if len(tables) == 0 {
-			if err := out.Notice("01000", "FOR UPDATE or FOR SHARE has no effect: only the rows of tables that FROM names directly are locked"); err != nil {
-				return err
-			}
-		}
 		return out.Schema(p.Output[:own])
 	}
 	err = wr.engine.gateway.Query(ctx, p, snap, func(d *record.Delta) error {

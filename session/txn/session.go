@@ -52,6 +52,8 @@ type Controller struct {
 	ForJob *internalv1.UpdateJob
 	// ProtectedOrigin says that new relations get the rows, or take the place, of a protected one; see withheld.go.
 	ProtectedOrigin bool
+	// TableLocks is nil in a session that ignores LOCK TABLE.
+	TableLocks TableLocks
 
 	engine   *Engine
 	catalog  *catalogcache.Applied
@@ -112,8 +114,7 @@ type Writer struct {
 	// that is repeated after a conflict reads another tick. An error fails the statement.
 	OnCascade func(table *sql.Object, read ids.Tick, rows *record.Delta) error
 
-	unchecked bool     // foreign keys act, but are not checked; see DeleteKeys
-	copyFrom  ids.Tick // the oldest tick that the current batch of COPY may read; otherwise 0
+	unchecked bool // foreign keys act, but are not checked; see DeleteKeys
 }
 
 // New returns the parts of a new session.

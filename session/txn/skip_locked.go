@@ -75,7 +75,7 @@ func (wr *Writer) lockFreeRows(ctx context.Context, st *syntax.Select, out resul
 			return "", err
 		}
 		if len(c.tables) == 0 {
-			return wr.lockRows(ctx, st, out, false) // which warns
+			return wr.lockRows(ctx, st, out, false)
 		}
 		giveUp := wr.tc.lockHolder().Savepoint()
 		free, err := wr.acquireRows(ctx, c, st.Lock, want, out)

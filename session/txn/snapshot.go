@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -32,6 +31,7 @@ type readPurpose uint8
 const (
 	forStatement readPurpose = iota // anything; the read includes the writes of the node's other sessions
 	forClient                       // they only go to the client, so the setting read_from applies
+	forLock                         // it locks them, so a transaction's first read includes all acknowledged writes
 	forCommit                       // a commit detects a tick that is too old, so the read does not wait for other sessions
 	forConflict                     // as forCommit, after a conflict that the next tick explains
 )
@@ -41,7 +41,6 @@ type snapshotRequest struct {
 	plan    *plan.Plan // has all inputs; nil if the caller cannot use an ordinary snapshot
 	purpose readPurpose
 	key     keyAccess
-	seen    ids.Tick // if not 0, it replaces Reader.Seen as a lower bound of an ordinary snapshot
 }
 
 // Snapshot chooses the snapshot for a plan. If all inputs have AS OF, its tick is the newest of those. In a transaction, it includes the uncommitted
@@ -134,14 +133,19 @@ func (rd *Reader) findOrdinary(ctx context.Context, r snapshotRequest) (snap *re
 	if r.key.relation != nil && rd.tc.tx.status == txIdle {
 		inputs = reading.RowInputs(rd.catalog.Snapshot(), p)
 	}
+	if r.purpose == forLock && rd.tc.tx.tick == 0 { // or COMMIT could fail because of a holder that has already finished
+		if err := rd.CatchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
 	var wanted ids.Tick
-	if r.purpose == forStatement || r.purpose == forClient {
+	if r.purpose == forStatement || r.purpose == forClient || r.purpose == forLock {
 		wanted = rd.engine.written.Newest()
 	}
 	if len(inputs) == 0 && !readsTick(p) { // it needs no current tick
-		snap = &reading.Snapshot{Tick: rd.sessionBound(cmp.Or(r.seen, rd.Seen))}
+		snap = &reading.Snapshot{Tick: rd.sessionBound(rd.Seen)}
 	} else {
-		snap, err = rd.awaitSnapshot(ctx, inputs, cmp.Or(r.seen, rd.Seen), wanted, rd.finderFor(r, inputs))
+		snap, err = rd.awaitSnapshot(ctx, inputs, rd.Seen, wanted, rd.finderFor(r, inputs))
 	}
 	if err != nil {
 		return nil, err

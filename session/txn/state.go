@@ -40,10 +40,10 @@ func (tc *Controller) CheckNotFailed(st syntax.Statement) error {
 // Timeout returns how long a statement waits for other nodes.
 func (tc *Controller) Timeout() time.Duration { return tc.engine.limits.StatementTimeout }
 
-// RefreshSnapshot lets the next read choose a new tick, unless the transaction already depends on its current one.
-func (tc *Controller) RefreshSnapshot() {
-	if tc.tx.changes.Empty() && tc.tx.isolation != Serializable {
-		tc.tx.tick, tc.tx.snapshots = 0, snapshots{}
+// OnRollbackTo calls undo if the transaction is rolled back to one of its present savepoints.
+func (tc *Controller) OnRollbackTo(undo func()) {
+	if tc.tx.changes != nil {
+		tc.tx.changes.undone(undo)
 	}
 }
 
@@ -57,7 +57,7 @@ func (tc *Controller) Isolation() string {
 
 // SetIsolation changes the level of the current transaction. It has no effect outside of one.
 func (tc *Controller) SetIsolation(level string) error {
-	if !tc.InBlock() || level == tc.tx.isolation {
+	if tc.tx.chosenLevel = tc.InBlock(); !tc.InBlock() || level == tc.tx.isolation {
 		return nil
 	}
 	if tc.tx.tick != 0 || !tc.tx.changes.Empty() {

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
@@ -11,6 +12,7 @@ import (
 type tableWriter struct {
 	turn    chan struct{} // holds one token; statements that have conflicted retry one at a time
 	numbers numberBlock
+	lock    atomic.Pointer[lockChange] // the last one that a writer has seen
 }
 
 // tableWriters are the writers of all tables.

@@ -33,6 +33,7 @@ type transaction struct {
 	snapshots   snapshots
 	readOnly    bool
 	isolation   string
+	chosenLevel bool               // the client has named the isolation level
 	reads       *readSet           // tracked only in a serializable read-write transaction
 	implicit    *implicit          // nil unless the transaction began without BEGIN
 	compound    *compoundStatement // nil unless such a statement is running
@@ -77,7 +78,7 @@ func (tc *Controller) begin(m syntax.TransactionModes) {
 	tc.unlockRows(0)
 	tc.tx = transaction{
 		status: txOpen, readOnly: m.ReadOnly || tc.DefaultReadOnly && !m.ReadWrite, changes: &changeSet{},
-		isolation: cmp.Or(m.Isolation, tc.DefaultIsolation),
+		isolation: cmp.Or(m.Isolation, tc.DefaultIsolation), chosenLevel: m.Isolation != "",
 	}
 }
 
@@ -105,6 +106,7 @@ func (tc *Controller) end(ctx context.Context, st *syntax.Transaction, out resul
 	}
 	if st.Chain { // only now, or the new transaction would defer the old one's changes again
 		tc.beginBlock(syntax.TransactionModes{ReadOnly: tx.readOnly, ReadWrite: !tx.readOnly, Isolation: tx.isolation})
+		tc.tx.chosenLevel = tx.chosenLevel
 	}
 	return tag, nil
 }
@@ -210,7 +212,7 @@ func (tc *Controller) Writable(what string) error {
 
 // reserve counts buffered bytes against the transaction's limit.
 func (tc *Controller) reserve(size int) error {
-	most := min(MaxBufferedBytes, tc.engine.limits.TransactionBytes)
+	most := tc.engine.limits.buffered()
 	if tc.tx.bytes += int64(size); tc.tx.bytes <= most {
 		return nil
 	}

@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -28,7 +29,7 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// Truncate empties tables and then streams, one at a time, after it has checked all of them.
+// Truncate empties tables at one tick, and then streams one at a time, after it has checked all of them.
 func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.Output) (tag string, err error) {
 	var tables, streams []*sql.Object
 	named := map[uint64]*syntax.Truncate{}
@@ -54,42 +55,77 @@ func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.
 	if tables, err = wr.withReferring(tables, st.Cascade); err != nil {
 		return "", err
 	}
-	// All tables have been resolved and authorized before the first is emptied.
-	var emptied []string
-	defer func() {
-		if err != nil && len(emptied) > 0 {
-			err = partlyCommitted(err, "TRUNCATE has emptied only "+strings.Join(emptied, ", "))
-		}
-	}()
+	var parts []*syntax.Truncate
 	for _, o := range tables {
-		one := named[o.ID]
-		if one == nil {
+		if named[o.ID] == nil {
 			all, err := parser.Parse("TRUNCATE " + resolve.Quote(o.Name))
 			if err != nil {
 				return "", err
 			}
-			one = all[0].(*syntax.Truncate)
+			named[o.ID] = all[0].(*syntax.Truncate)
 		}
-		if tag, err = wr.Change(ctx, one, nil); err == nil && st.Restart {
+		parts = append(parts, named[o.ID])
+	}
+	if err := wr.truncateTables(ctx, parts); err != nil {
+		return "", err
+	}
+	var emptied []string
+	defer func() {
+		if err != nil && len(emptied) > 0 && wr.tc.tx.status == txIdle {
+			err = partlyCommitted(err, "TRUNCATE has emptied only "+strings.Join(emptied, ", "))
+		}
+	}()
+	for _, o := range tables {
+		emptied = append(emptied, strconv.Quote(o.Name))
+	}
+	for _, o := range tables {
+		if st.Restart {
 			err = wr.restartNumbers(ctx, o.Name)
 		}
-		if err == nil {
-			err = wr.warnOfWithdrawnJobs(o, out)
-		}
-		if err != nil {
+		if err := cmp.Or(err, wr.warnOfWithdrawnJobs(o, out)); err != nil {
 			return "", err
-		}
-		if wr.tc.tx.status == txIdle {
-			emptied = append(emptied, strconv.Quote(o.Name))
 		}
 	}
 	for _, o := range streams {
 		if err := wr.truncateStream(ctx, o, out); err != nil {
 			return "", err
 		}
-		tag, emptied = "TRUNCATE TABLE", append(emptied, strconv.Quote(o.Name))
+		emptied = append(emptied, strconv.Quote(o.Name))
 	}
-	return tag, nil
+	return "TRUNCATE TABLE", nil
+}
+
+// truncateTables empties the table of each part, in one transaction.
+func (wr *Writer) truncateTables(ctx context.Context, parts []*syntax.Truncate) error {
+	each := func() error {
+		for _, part := range parts {
+			if _, err := wr.Change(ctx, part, nil); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if len(parts) < 2 || wr.tc.InBlock() {
+		return each()
+	}
+	err := wr.tc.runCompound(ctx, func() error {
+		wr.tc.tx.compound = nil // a foreign key must see that its other table is empty
+		return each()
+	})
+	if f, ok := errors.AsType[*fault.Error](err); !ok || f.GetSQLState() != "53200" || wr.tc.DefaultIsolation == Serializable {
+		return err
+	}
+	wr.tc.ReleaseRows()
+	all := make([]*changeStatement, len(parts))
+	for i, part := range parts {
+		if all[i], err = wr.planChange(ctx, func(c sql.Catalog) (*dml.Change, error) { return dml.PlanChange(part, c) }); err != nil {
+			return err
+		}
+	}
+	if err = wr.changeInBulk(ctx, all...); errors.Is(err, errNotBulk) { // a foreign key from another table has been added
+		return errOtherRules
+	}
+	return err
 }
 
 // withReferring orders tables so that each follows those that refer to it. With cascade it adds the other referencing tables.
@@ -157,14 +193,14 @@ func (wr *Writer) streamToTruncate(ctx context.Context, t *syntax.Truncate) (*sq
 	}
 	err = cmp.Or(wr.tc.Writable("TRUNCATE"), wr.auth.CheckNotInternal(ctx, o.Name), HasOwnRecords(o, "TRUNCATE "+syntax.Quoted(o.Topic)),
 		wr.auth.Check(access.Truncate, access.Object{Class: access.Relation, Name: o.Name, Kind: string(o.Kind)}))
+	if paused := wr.catalog.Snapshot().PausedReaders(o.ID); err == nil && len(paused) > 0 {
+		err = fault.SQL(fault.Conflict, "55006", "cannot truncate stream %q, because view %q is paused and holds its records; resume the view or drop it", o.Name, paused[0].Name)
+	}
 	return o, err
 }
 
 // truncateStream removes a stream's records as retention does: offsets continue, and views keep what they have computed.
 func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.Output) error {
-	if paused := wr.catalog.Snapshot().PausedReaders(o.ID); len(paused) > 0 {
-		return fault.SQL(fault.Conflict, "55006", "cannot truncate stream %q, because view %q is paused and holds its records; resume the view or drop it", o.Name, paused[0].Name)
-	}
 	// The ends are fixed first. A job that is resumed after a failure would otherwise remove records that were appended after the statement.
 	ends, last, err := wr.engine.appender.Ends(ctx, o.ID)
 	if err != nil {

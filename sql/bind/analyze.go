@@ -188,6 +188,9 @@ func (a *Analyzer) selectQuery(s *syntax.Select, e *env) (*tree.Query, error) {
 	if s.Lock != nil && a.Live {
 		return nil, a.Src.Unsupported(s.Lock.Pos(), "", "FOR UPDATE and FOR SHARE in a view are not supported")
 	}
+	if s.Lock != nil && (a.through != nil || a.calling != nil) {
+		return nil, a.Src.Unsupported(s.Lock.Pos(), "lock the rows in the statement itself", "FOR UPDATE and FOR SHARE in a view or function are not supported")
+	}
 	q := &selection{a: a, s: s, env: e}
 	// FROM makes the scope. The select list comes before the other clauses, which may name its columns; what they add to it is only there to sort by.
 	if err := q.from(); err != nil {

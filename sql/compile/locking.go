@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/internal/access"
@@ -24,6 +25,7 @@ func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, err
 	}
 	objects, names, missing := map[string]*sql.Object{}, []string(nil), slices.Clone(s.Lock.Of)
 	var items []*syntax.FromItem
+	var unlockable error
 	var walk func(f *syntax.FromItem)
 	walk = func(f *syntax.FromItem) {
 		if f.Kind == syntax.FromJoin {
@@ -31,21 +33,21 @@ func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, err
 			walk(f.Right)
 			return
 		}
-		name := f.Alias
-		if name == "" {
-			name = f.Name
-		}
+		name := cmp.Or(f.Alias, f.Name)
 		missing = slices.DeleteFunc(missing, func(of string) bool { return of == name })
-		if f.Kind != syntax.FromRelation || f.Past != nil || f.AsOf != nil || len(s.Lock.Of) > 0 && !slices.Contains(s.Lock.Of, name) ||
-			!f.Schema && slices.ContainsFunc(s.With, func(d *syntax.CteDef) bool { return d.Name == f.Name }) {
+		if len(s.Lock.Of) > 0 && !slices.Contains(s.Lock.Of, name) {
 			return
 		}
-		if o, ok := sql.FindRelation(s.Src, c, f.NameAt, f.Name); ok && o.Kind == syntax.ObjectTable && o.Connector == nil {
+		o, err := lockedTable(s, f, name, c)
+		if unlockable = cmp.Or(unlockable, err); o != nil {
 			objects[name], names, items = o, append(names, name), append(items, f)
 		}
 	}
 	for _, f := range s.From {
 		walk(f)
+	}
+	if unlockable != nil {
+		return nil, nil, unlockable
 	}
 	if len(missing) > 0 {
 		return nil, nil, s.Src.Fail(s.Lock.Pos(), syntax.StateNoRelation, "", "relation %q in FOR UPDATE clause not found in FROM clause", missing[0])
@@ -70,4 +72,25 @@ func PlanLocked(s *syntax.Select, c sql.Catalog) (*plan.Plan, []LockedTable, err
 		out[i] = LockedTable{Table: o, At: at}
 	}
 	return p, out, nil
+}
+
+// lockedTable returns the table whose rows a query locks through an item of FROM. It returns nil where PostgreSQL locks nothing either, and for a
+// subquery that locks its own rows.
+func lockedTable(s *syntax.Select, f *syntax.FromItem, name string, c sql.Catalog) (*sql.Object, error) {
+	switch {
+	case f.Kind == syntax.FromFunction,
+		f.Kind == syntax.FromSubquery && (f.Sub.Lock != nil || f.Sub.Given != nil || f.Sub.Set == nil && len(f.Sub.From) == 0),
+		f.Kind == syntax.FromRelation && !f.Schema && slices.ContainsFunc(s.With, func(d *syntax.CteDef) bool { return d.Name == f.Name }):
+		return nil, nil
+	case f.Kind == syntax.FromRelation:
+		o, ok := sql.FindRelation(s.Src, c, f.NameAt, f.Name)
+		if !ok { // planning reports it
+			return nil, nil
+		}
+		if o.Kind == syntax.ObjectTable && o.Connector == nil && f.Past == nil && f.AsOf == nil {
+			return o, nil
+		}
+	}
+	return nil, s.Src.Fail(s.Lock.Pos(), "0A000", "name the tables to lock with OF, or lock them in a subquery",
+		"cannot lock the rows of %q, because it is not a table that SQL can change", name)
 }

@@ -5,16 +5,16 @@ import "slices"
 // Observes reports whether the result of a query depends on the row locks of other transactions. l may be nil.
 func (l *Locking) Observes() bool { return l != nil && (l.SkipLocked || l.NoWait) }
 
-// NoteLocking records a subquery with SKIP LOCKED or NOWAIT.
+// NoteLocking records a subquery with FOR UPDATE or FOR SHARE.
 func (s *Source) NoteLocking(q *Select) { s.locking = append(s.locking, q) }
 
 // NoteWith records the name of a WITH query.
 func (s *Source) NoteWith(name string) { s.withNames = append(s.withNames, name) }
 
-// LockingSubqueries returns the subqueries with SKIP LOCKED or NOWAIT of a query or DML statement, inner ones first.
+// LockingSubqueries returns the subqueries with FOR UPDATE or FOR SHARE of a query or DML statement, inner ones first.
 func LockingSubqueries(st Statement) (out []*Select) {
 	switch st.(type) {
-	case *Select, *Insert, *Update, *Delete, *WithChanges:
+	case *Select, *Insert, *Update, *Delete, *Merge, *WithChanges:
 	default:
 		return nil
 	}

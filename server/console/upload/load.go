@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -39,8 +40,7 @@ func (f *File) Load(ctx context.Context, node Node, session pgwire.Session) erro
 	}
 	out := &Outcome{File: f.Name, Stream: r.Stream, Statements: r.Statements, Query: r.Query}
 	if err := r.copyRows(ctx, session, out); err != nil {
-		out.Err = fault.Wrap(fault.KindOf(err), err, "the load into stream %q stopped after at least %d of %d rows, which remain in the stream",
-			r.Stream, out.Loaded, r.Valid)
+		out.Err = fault.Wrap(fault.KindOf(err), err, "the load into stream %q has failed", r.Stream)
 	}
 	f.closeData()
 	f.Review, f.Outcome = nil, out
@@ -60,21 +60,27 @@ func (r *Review) copyRows(ctx context.Context, session pgwire.Session, out *Outc
 	if err != nil {
 		return err
 	}
+	defer func() { err = cmp.Or(err, target.Close()) }()
 	for i, column := range target.Columns() {
 		if column.Type != r.Schema[i].Type {
 			return fault.New(fault.Conflict, "the type of column %q has changed; upload the file again", column.Name)
 		}
 	}
-	return r.source.each(ctx, func(rows *record.Delta, _ record.Schema) error {
+	loaded := 0
+	err = r.source.each(ctx, func(rows *record.Delta, _ record.Schema) error {
 		if rows.N == 0 {
 			return nil
 		}
-		if err := target.Append(ctx, rows); err != nil {
-			return err
-		}
-		out.Loaded += rows.N
-		return nil
+		loaded += rows.N
+		return target.Append(ctx, rows)
 	}, func(int64, error) { out.Skipped++ })
+	if err == nil {
+		err = target.Commit(ctx)
+	}
+	if err == nil {
+		out.Loaded = loaded
+	}
+	return err
 }
 
 func parse(session pgwire.Session, text string) (syntax.Statement, error) {

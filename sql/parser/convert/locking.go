@@ -31,10 +31,8 @@ func (c *converter) lockingClause(nodes []*pgquery.Node) *syntax.Locking {
 // subquery is selectStmt for a query within another statement.
 func (c *converter) subquery(s *pgquery.SelectStmt, from, to int) (*syntax.Select, error) {
 	out, err := c.selectStmt(s, from, to)
-	if err == nil && out.Lock.Observes() {
+	if err == nil && out.Lock != nil {
 		c.src.NoteLocking(out)
-	} else if err == nil && out.Lock != nil {
-		c.src.NoteIgnored(out.Lock.Pos(), syntax.StateWarning, "FOR UPDATE or FOR SHARE in a subquery", "only the rows that the statement changes are protected from concurrent changes")
 	}
 	return out, err
 }

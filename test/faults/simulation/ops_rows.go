@@ -112,7 +112,7 @@ func insertInto(w *world, o *object, s Step) {
 	w.write(effect{sql, map[*object][]row{o: slices.Concat(o.rows, rows)}})
 }
 
-// appendRows writes rows with a statement that is not atomic.
+// appendRows writes rows with COPY, or with an INSERT into a stream.
 func appendRows(w *world, o *object, rows []row, withCopy bool) {
 	c := w.open()
 	finish := w.disturb(c)
@@ -130,11 +130,12 @@ func appendRows(w *world, o *object, rows []row, withCopy bool) {
 	finish()
 	c.close()
 	w.tolerate(err)
-	if err == nil {
-		o.rows, rows = slices.Concat(o.rows, rows), nil
-	}
+	all := slices.Concat(o.rows, rows)
 	if !seen {
-		w.resolveRows(o, rows)
+		w.settle()
+	}
+	if err == nil || w.resolveAtomic(map[*object][]row{o: all}) {
+		o.rows = all
 	}
 }
 

@@ -292,7 +292,7 @@ func TestReadTimesOutWithAnExplanation(t *testing.T) {
 	for _, view := range []string{"total", "above"} {
 		process.Eventually(t, func() error {
 			_, err := x.Try("SET statement_timeout = 400; SELECT * FROM " + view)
-			if text := fmt.Sprint(err); !strings.Contains(text, `"`+view+`" cannot be read until it has applied a large UPDATE`) || !strings.Contains(text, "57014") {
+			if text := fmt.Sprint(err); !strings.Contains(text, `"`+view+`" cannot be read until it has applied a large COPY, UPDATE`) || !strings.Contains(text, "57014") {
 				return fmt.Errorf("reading %s: %v", view, err)
 			}
 			return nil

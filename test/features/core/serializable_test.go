@@ -60,7 +60,7 @@ func serializable(t *testing.T, addresses []string) {
 		{"one only reads", both, []string{begin, count}, []string{begin, count, bobHome}},
 		{"both lock a row to share it", both, []string{begin, annShared, "INSERT INTO visits VALUES (1, 'a')"}, []string{begin, annShared, "INSERT INTO visits VALUES (2, 'b')"}},
 		{"one locks a row that the other changes", one, []string{"BEGIN", annHome}, []string{"BEGIN", annShared, "INSERT INTO visits VALUES (2, 'b')"}},
-		{"one changes a row that the other has locked before", both, []string{"BEGIN", annShared, "INSERT INTO visits VALUES (2, 'b')"}, []string{"BEGIN", annHome}},
+		{"one changes a row that the other has locked before", one, []string{"BEGIN", annShared, "INSERT INTO visits VALUES (2, 'b')"}, []string{"BEGIN", annHome}},
 		{"one locks a row to share it, and changes it", one, []string{"BEGIN", annShared, annHome}, []string{"BEGIN", annShared}},
 		{"SET TRANSACTION", one, []string{"BEGIN", "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", count, annHome}, []string{begin, count, bobHome}},
 	} {

@@ -48,7 +48,7 @@ func TestFirstChange(t *testing.T) {
 	contains(t, u.fails("test"), "orders.test:13: sql", "bob | 1 | 25.50")
 	u.run("test", "--rewrite")
 	contains(t, u.run("rehearse"), `removed   {"customer":"bob","orders":1,"amount":20`)
-	contains(t, u.run("plan"), "rebuild  materialized view customer_totals (orders.sql:11)", "reads 2 rows")
+	contains(t, u.run("plan"), "rebuild  materialized view customer_totals (orders.sql:11)", "reads 4 rows") // the estimate includes the markers of the INSERT
 	u.run("apply", "--detach", "--addr", nodes[0].GRPC)
 	nodes[0].Kill()
 	process.Eventually(t, func() error {

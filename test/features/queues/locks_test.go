@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -68,8 +69,14 @@ func subqueries(a, b *session) {
 		b.Errorf("the prepared statement returned %s, %v", r.Rows, r.Err)
 	}
 	a.do("COMMIT")
-	a.expect("20", "SELECT (SELECT id FROM jobs WHERE id = o.id FOR UPDATE SKIP LOCKED) FROM jobs o WHERE id = 20")
-	a.expect("0", "SELECT * FROM (WITH jobs AS (SELECT 0 AS id) SELECT (SELECT id FROM jobs LIMIT 1 FOR UPDATE SKIP LOCKED)) shadowed")
+	for _, dependent := range []string{
+		"SELECT (SELECT id FROM jobs WHERE id = o.id FOR UPDATE SKIP LOCKED) FROM jobs o WHERE id = 20",
+		"SELECT * FROM (WITH jobs AS (SELECT 0 AS id) SELECT (SELECT id FROM jobs LIMIT 1 FOR UPDATE SKIP LOCKED)) shadowed",
+	} {
+		if _, err := a.try(dependent); process.SQLState(err) != "0A000" {
+			a.Errorf("%s: %v", dependent, err)
+		}
+	}
 }
 
 // concurrentWorkers fails if two workers get the same row, even if only one of them commits.

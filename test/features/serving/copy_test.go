@@ -11,9 +11,6 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-// copyBatch is the documented number of rows that COPY inserts at a time.
-const copyBatch = 4096
-
 // copyKeys copies the keys 1 to n into t, and then more lines.
 func (c *client) copyKeys(n int, note, more string) string {
 	var data strings.Builder
@@ -22,22 +19,6 @@ func (c *client) copyKeys(n int, note, more string) string {
 	}
 	tag, err := c.conn.CopyFrom(c.t.Context(), strings.NewReader(data.String()+more), "COPY t FROM STDIN CSV")
 	return outcome(&pgconn.Result{CommandTag: tag, Err: err})
-}
-
-// COPY does not wait for the table to apply its latest batches, but must find a repeated key at any distance.
-func TestCopyFindsRepeatedKeys(t *testing.T) {
-	t.Parallel()
-	const rows = 6 * copyBatch
-	c := connect(t, process.Start(t))
-	for repeated := copyBatch; repeated <= rows; repeated += copyBatch {
-		c.exec("DROP TABLE IF EXISTS t; CREATE TABLE t (id bigint PRIMARY KEY, note text)")
-		if got := c.copyKeys(rows, "first", fmt.Sprintf("%d,second\n", repeated)); got != "error 23505" {
-			t.Errorf("COPY that repeats key %d: %s", repeated, got)
-		}
-		if got, want := outcome(c.exec("SELECT count(*), max(note) FROM t")), fmt.Sprintf("SELECT 1; %d|first", rows); got != want {
-			t.Errorf("after repeating key %d: %s, want %s", repeated, got, want)
-		}
-	}
 }
 
 // Lookups are right whether a row is cached, has been evicted, or has not been read since a restart.
