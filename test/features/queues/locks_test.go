@@ -73,7 +73,7 @@ func subqueries(a, b *session) {
 		"SELECT (SELECT id FROM jobs WHERE id = o.id FOR UPDATE SKIP LOCKED) FROM jobs o WHERE id = 20",
 		"SELECT * FROM (WITH jobs AS (SELECT 0 AS id) SELECT (SELECT id FROM jobs LIMIT 1 FOR UPDATE SKIP LOCKED)) shadowed",
 	} {
-		if _, err := a.try(dependent); process.SQLState(err) != "0A000" {
+		if _, err := a.try("%s", dependent); process.SQLState(err) != "0A000" {
 			a.Errorf("%s: %v", dependent, err)
 		}
 	}
