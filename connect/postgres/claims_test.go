@@ -81,6 +81,7 @@ func TestSystemResyncCleansATableThatWasEmpty(t *testing.T) {
 	ask(t, c, "SET search_path = "+schema+"; CREATE TABLE t (k text PRIMARY KEY)")
 	s := columns(t, "k text")
 	x := newTarget(t, given, schema+".t", s, 0)
+	x.check()
 	x.write(true, changeOf(t, s, "a"), changeOf(t, s, "b"))
 	ask(t, c, "INSERT INTO t VALUES ('stray')")
 	x.resync(changeOf(t, s, "a"))

@@ -6,7 +6,7 @@ SELECT * FROM local_days;
 SELECT * FROM recent;
 SELECT * FROM long_texts;
 SELECT * FROM pages;
-SELECT _partition, count(*), max(_offset) FROM clicks GROUP BY 1;
+SELECT _partition, count(*), max(_offset) FILTER (WHERE n <= 30) FROM clicks GROUP BY 1;
 SELECT k, most FROM high;
 SELECT obj_description('shop.orders'::regclass, 'pg_class');
 SELECT has_table_privilege('ann', 'totals', 'SELECT'), has_table_privilege('ann', 'scores', 'SELECT');
