@@ -28,5 +28,7 @@ func (d *demo) addNode(ctx context.Context, flags ...string) (*childNode, error)
 
 // startDemoNode starts a node on free ports. The node removes its data directory when it stops.
 func startDemoNode(name, dir string, args []string) (*childNode, error) {
-	return startChild(name, filepath.Join(dir, "log.txt"), append([]string{"--ephemeral", "--data", dir, "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0"}, args...))
+	// On a busy machine, the views can need longer than the default timeout to process an example's history.
+	own := []string{"--ephemeral", "--data", dir, "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--statement-timeout", demoPatience.String()}
+	return startChild(name, filepath.Join(dir, "log.txt"), append(own, args...))
 }
