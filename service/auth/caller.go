@@ -70,11 +70,11 @@ func (c *caller) allow(ctx context.Context, want access.Privilege, on access.Obj
 func (c *caller) recheck(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	p := c.gate.Applied.Policy() // first, or authentication could be turned on after identity has found that no login is needed
 	who, err := c.identity(ctx)
 	if err != nil {
 		return err
 	}
-	p := c.gate.Applied.Policy()
 	if err := p.Standing(who); err != nil {
 		return err
 	}
