@@ -44,6 +44,8 @@ type Batch struct {
 type Result struct {
 	Tick  ids.Tick       // from which on all of it counts
 	Bases [][]ids.Offset // of each write's batches
+	// Pending says that the logs may not have the transaction's markers yet.
+	Pending bool
 }
 
 // ReasonConflict is the reason of the error when somebody else has changed the same; its kind is fault.Conflict.
@@ -129,7 +131,7 @@ func (t *attempt) commit(ctx context.Context, writes []Write) (Result, error) {
 		t.abort(writes)
 		return Result{}, fault.New(fault.Unavailable, "the transaction took too long, and was aborted; retry").WithReason(ReasonAborted)
 	}
-	return Result{Tick: ids.Tick(d.Tick), Bases: t.bases}, nil
+	return Result{Tick: ids.Tick(d.Tick), Bases: t.bases, Pending: true}, nil
 }
 
 // attempt is one try to commit.

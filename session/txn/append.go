@@ -2,8 +2,10 @@ package txn
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/cluster/commits"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -22,7 +24,7 @@ func (wr *Writer) write(ctx context.Context, stream *streamv1.Stream, records []
 		return err
 	}
 	if wr.tc.tx.status == txIdle {
-		return wr.commitRecords(ctx, func(set *commitSet) error { return set.addSpread(stream, records) })
+		return wr.commitRecords(ctx, stream, func(set *commitSet) error { return set.addSpread(stream, records) })
 	}
 	size := 0
 	for _, r := range records {
@@ -35,13 +37,26 @@ func (wr *Writer) write(ctx context.Context, stream *streamv1.Stream, records []
 	return nil
 }
 
-// commitRecords commits the records that fill adds to a set.
-func (wr *Writer) commitRecords(ctx context.Context, fill func(*commitSet) error) error {
+// markerWait bounds how long a statement that has committed waits for its markers.
+const markerWait = 5 * time.Second
+
+// commitRecords commits the records for a stream that fill adds to a set.
+func (wr *Writer) commitRecords(ctx context.Context, stream *streamv1.Stream, fill func(*commitSet) error) error {
 	ctx, cancel := retry.WithinDeadline(ctx, wr.tc.Timeout())
 	defer cancel()
-	tick, err := wr.applyPlaced(ctx, fill)
-	wr.reader.Acknowledge(tick)
-	return err
+	var last *commitSet
+	tick, err := wr.applyPlaced(ctx, func(set *commitSet) error {
+		last = set
+		return fill(set)
+	})
+	if wr.reader.Acknowledge(tick); err != nil || !last.pending {
+		return err
+	}
+	// Queues and consumers read the log without a tick, and must find the records once the statement has returned. An error is not the statement's.
+	wait, stop := context.WithTimeout(ctx, markerWait)
+	defer stop()
+	_, _ = wr.reader.SnapshotOf(wait, []reading.Input{{Object: stream.Id, Name: stream.Name}})
+	return nil
 }
 
 // addSpread is AddRecords, but places many records without keys in several partitions.

@@ -23,6 +23,8 @@ type commitSet struct {
 	rows []commits.Row
 	// readTicks has the commits.Write.ReadTick of the tables that need one, by log.
 	readTicks map[uint64]ids.Tick
+	// pending is commits.Result.Pending, once the set has been applied.
+	pending bool
 }
 
 // lockedAt makes the commit fail if another transaction has locked one of the set's rows of a table after a tick.
@@ -85,6 +87,7 @@ func (wr *Writer) apply(ctx context.Context, set *commitSet) (ids.Tick, error) {
 		return wr.engine.producers.Append(ctx, set.Stream(0), writes[0], wr.reader.Seen)
 	}
 	res, err := wr.engine.committer.Commit(ctx, wr.reader.Seen, writes, set.claims...)
+	set.pending = res.Pending
 	return res.Tick, err
 }
 

@@ -54,7 +54,7 @@ func (t *CopyTarget) eachRecords(visit func([]*millracev1.Record) error) error {
 // load is appended in parts. All its records are valid by now.
 func (t *CopyTarget) commitRecords(ctx context.Context) error {
 	if t.spool.bytes <= t.wr.engine.limits.buffered() {
-		return t.wr.commitRecords(ctx, func(set *commitSet) error {
+		return t.wr.commitRecords(ctx, t.stream, func(set *commitSet) error {
 			return t.eachRecords(func(records []*millracev1.Record) error { return set.AddRecords(t.stream, records) })
 		})
 	}
