@@ -80,11 +80,12 @@ func (s *valueSet) check(violation func(of int, value string) error) error {
 		}
 		return nil
 	}
-	for i := range s.buckets {
+	for i := range s.buckets { // equal values share a bucket, so each can be checked alone
 		clear(roles)
 		if err := cmp.Or(eachBlock(s.buckets[i].run, read), read(s.buckets[i].block)); err != nil {
 			return err
 		}
+		// A needed value may precede its presentValue, so it is missing only once the whole bucket has been read.
 		for entry, role := range roles {
 			if role == neededValue {
 				return report(entry)
